@@ -112,6 +112,7 @@ type Account struct {
 	Server     string // of the source, which has answered
 	Entry      string // what the source itself calls the account
 	Label      string // of the password that was right, where a user has several
+	Subject    string // Proof.Subject of the login
 	Typed      string // the name given at the login, if it is another one
 	Mech       string // by which the user has logged in
 	By         string // who has logged in, if he acts for the user

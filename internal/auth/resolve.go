@@ -154,7 +154,7 @@ func (m *Mechanisms) accept(ctx context.Context, p Proof, a Account, err error, 
 		return refuse("%s is bound to another token subject, or the subject to another user: if that is wrong, "+
 			"run murderctl user unlock USER --reset binding", a.Name)
 	}
-	a.Source = cmp.Or(p.Source, a.Source)
+	a.Source, a.Subject = cmp.Or(p.Source, a.Source), p.Subject
 	a.Groups, a.Shown = append(slices.Clip(a.Groups), p.Groups...), p.Groups
 	return a, nil
 }

@@ -13,12 +13,12 @@ import (
 )
 
 // autocreate gives the session's user an INBOX if the map has none. A failure does not prevent the login.
-func (s *session) autocreate(home mbox.Server) {
+func (s *session) autocreate(account auth.Account) {
 	if !s.cfg.Autocreate || s.admin {
 		return
 	}
 	if _, err := s.find(s.view.Inbox()); errors.Is(err, errNoMailbox) {
-		s.srv.createInbox(s.ctx, s.log(), s.user, home)
+		s.srv.createInbox(s.ctx, s.log(), s.user, account)
 		s.mapChanged()
 	}
 }
@@ -30,7 +30,7 @@ func (srv *Server) Autocreate(ctx context.Context, account auth.Account) {
 		return
 	}
 	if srv.locateInbox(ctx, user) == locate.NotFound {
-		srv.createInbox(ctx, srv.cfg.Logger.With("user", account.Name), user, mbox.Server(account.Home))
+		srv.createInbox(ctx, srv.cfg.Logger.With("user", account.Name), user, account)
 	}
 }
 
@@ -40,8 +40,8 @@ func (srv *Server) locateInbox(ctx context.Context, user mbox.UserID) locate.Sta
 }
 
 // createInbox creates a user's INBOX at home, if the account names a usable one, or where the placement policy says.
-func (srv *Server) createInbox(ctx context.Context, log *slog.Logger, user mbox.UserID, home mbox.Server) {
-	inbox := srv.cfg.Namespace.Inbox(user)
+func (srv *Server) createInbox(ctx context.Context, log *slog.Logger, user mbox.UserID, account auth.Account) {
+	inbox, home := srv.cfg.Namespace.Inbox(user), mbox.Server(account.Home)
 	if _, ok := srv.cfg.Namespace.View("", true, false).External(inbox); !ok {
 		return
 	}
@@ -50,7 +50,7 @@ func (srv *Server) createInbox(ctx context.Context, log *slog.Logger, user mbox.
 		return
 	}
 	if names := srv.cfg.UserNames; names != nil {
-		if err := names.ClearName(ctx, inbox, ""); err != nil {
+		if err := names.ClearName(ctx, inbox, "", account.Subject); err != nil {
 			log.Warn("INBOX not created yet: the name has had another user", "mailbox", inbox, "err", err)
 			return
 		}

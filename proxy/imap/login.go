@@ -181,7 +181,7 @@ func (s *session) loggedIn(c *command, account auth.Account, kept *keeper) error
 	s.adopt(kept)
 	s.promised = s.promise()
 	if !account.ByAdmin || account.Source != "" { // else it may be a typing error
-		s.autocreate(mbox.Server(account.Home))
+		s.autocreate(account)
 	}
 	s.reply(c, okCode("CAPABILITY "+s.capabilities(), "Logged in"))
 	s.srv.metrics.logins.WithLabelValues("ok").Inc()

@@ -9,8 +9,9 @@ import (
 
 // UserNames keeps a user from inheriting what an earlier user of the same name had outside their own folders.
 type UserNames interface {
-	// ClearName precedes the creation of an inbox, or the rename of the mailbox from to it.
-	ClearName(ctx context.Context, inbox, from mbox.Name) error
+	// ClearName precedes the creation of an inbox, or the rename of the mailbox from to it. subject is the Account.Subject of
+	// the new user, if their own login creates the inbox.
+	ClearName(ctx context.Context, inbox, from mbox.Name, subject string) error
 	// FreeName follows the rename or deletion of an inbox.
 	FreeName(ctx context.Context, inbox mbox.Name) error
 }
@@ -20,7 +21,7 @@ func (s *session) clearName(name, from mbox.Name) error {
 	if !s.admin || !name.IsInbox() || s.cfg.UserNames == nil {
 		return nil
 	}
-	if err := s.cfg.UserNames.ClearName(s.ctx, name, from); err != nil {
+	if err := s.cfg.UserNames.ClearName(s.ctx, name, from, ""); err != nil {
 		return no("UNAVAILABLE", "This name has had another user: "+strings.Join(strings.Fields(err.Error()), " "))
 	}
 	return nil

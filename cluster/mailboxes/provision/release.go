@@ -23,6 +23,8 @@ type release struct {
 	heir   mbox.UserID // who gets it after a rename; without one it is removed
 	grants []Grant
 	inUse  bool // the next user has the inbox already, so private data may be theirs, and stays
+
+	keepBinding bool // the token binding is the next user's already
 }
 
 // checkRelease refuses a change after which a name would keep rights.
@@ -61,6 +63,8 @@ func (s *Service) release(ctx context.Context, r release) (notes []string, err e
 		if _, taken := d.Get(d.ns.Inbox(r.user)); taken {
 			return nil, fmt.Errorf("%s has an inbox again", r.user)
 		}
+	}
+	if !r.inUse && !r.keepBinding {
 		if err := s.unbind(ctx, d, r.user); err != nil {
 			return nil, err
 		}

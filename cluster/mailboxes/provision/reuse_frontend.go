@@ -23,14 +23,16 @@ type nameChange struct {
 	Inbox mbox.Name `json:"inbox"`
 	From  mbox.Name `json:"from,omitempty"`  // the mailbox that is about to be renamed to Inbox
 	Freed bool      `json:"freed,omitempty"` // Inbox was just deleted or renamed; otherwise it is about to be created
+	// Subject is that of the token whose login creates Inbox. Its binding is the new user's.
+	Subject string `json:"subject,omitempty"`
 }
 
 // ClearName removes what a new inbox would inherit from an earlier user. from is the mailbox that is renamed to it, if any.
-func (s *Service) ClearName(ctx context.Context, inbox, from mbox.Name) error {
+func (s *Service) ClearName(ctx context.Context, inbox, from mbox.Name, subject string) error {
 	if _, used := s.host.State().Reuse(inbox); !used {
 		return nil
 	}
-	return s.requestRelease(ctx, nameChange{Inbox: inbox, From: from})
+	return s.requestRelease(ctx, nameChange{Inbox: inbox, From: from, Subject: subject})
 }
 
 // FreeName follows the rename or deletion of an inbox. The name's rights go to the new name, or are removed.
@@ -80,6 +82,7 @@ func (s *Service) serveRelease(ctx context.Context, peer identity.Member, c name
 		if err != nil {
 			return nil, err
 		}
+		releases[0].keepBinding = c.Subject != "" && v.MayBind(string(releases[0].user), c.Subject)
 		notes, err := s.clearForReuse(ctx, releases)
 		if err != nil {
 			return nil, err
