@@ -273,6 +273,7 @@ docs: man ## the generated pages of docs/reference and docs/runbooks; man pages 
 	bin/murderd metrics-reference >docs/reference/metrics.md
 	bin/murderd imap-verbs >docs/reference/imap-verbs.md
 	bin/murderd admin-api >docs/reference/admin-api.md
+	bin/murderd admin-api --openapi >docs/reference/openapi.json
 	deploy/prometheus/page >docs/runbooks/alerts.md
 
 man: build ## man pages and shell completion, in docs/generated

@@ -40,33 +40,33 @@ func TestAdmin(t *testing.T) {
 	if err != nil || !strings.Contains(st.Problem, "cluster init") {
 		t.Fatalf("before init: %+v %v", st, err)
 	}
-	if h, err := c.Health(ctx, "/readyz"); err != nil || h.OK {
+	if h, err := admin.CheckReady.Do(ctx, c); err != nil || h.OK {
 		t.Fatalf("ready before init: %+v %v", h, err)
 	}
-	if _, err := c.CreateToken(ctx, admin.TokenRequest{Role: "frontend"}); err == nil {
+	if _, err := admin.CreateToken.Call(ctx, c, admin.TokenRequest{Role: "frontend"}); err == nil {
 		t.Fatal("token before init")
 	}
-	made, err := c.Init(ctx, admin.InitRequest{})
+	made, err := admin.InitCluster.Call(ctx, c, admin.InitRequest{})
 	if err != nil || made.ClusterID == "" {
 		t.Fatal(made, err)
 	}
-	_, err = c.Init(ctx, admin.InitRequest{})
+	_, err = admin.InitCluster.Call(ctx, c, admin.InitRequest{})
 	var e *admin.Error
 	if !errors.As(err, &e) || e.Code != 409 || !strings.Contains(e.Message, "already") {
 		t.Fatalf("second init: %v", err)
 	}
-	tok, err := c.CreateToken(ctx, admin.TokenRequest{Role: "frontend", Uses: 2})
+	tok, err := admin.CreateToken.Call(ctx, c, admin.TokenRequest{Role: "frontend", Uses: 2})
 	if err != nil || strings.ContainsAny(tok.Token, " \n") {
 		t.Fatal(tok, err)
 	}
 	f := adminClient(t, r.open(r.config("f1", identity.Frontend)))
-	if err := f.Join(ctx, tok.Token); err != nil {
+	if _, err := admin.JoinCluster.Call(ctx, f, admin.JoinRequest{Token: tok.Token}); err != nil {
 		t.Fatal(err)
 	}
-	if list, err := c.Tokens(ctx); err != nil || len(list) != 1 || list[0].UsesLeft != 1 {
+	if list, err := admin.ListTokens.Do(ctx, c); err != nil || len(list) != 1 || list[0].UsesLeft != 1 {
 		t.Fatal(list, err)
 	}
-	if err := c.RevokeToken(ctx, tok.ID); err != nil {
+	if _, err := admin.RevokeToken.At(tok.ID).Do(ctx, c); err != nil {
 		t.Fatal(err)
 	}
 
@@ -85,7 +85,7 @@ func TestAdmin(t *testing.T) {
 		{admin.MailboxQuery{Limit: 2, Consistent: true}, "ex.org!user.c user.a +"},
 		{admin.MailboxQuery{Limit: 2, After: "user.a"}, "user.a.x user.b +"},
 	} {
-		page, err := f.Mailboxes(ctx, q.MailboxQuery)
+		page, err := admin.ListMailboxes.WithQuery(q.MailboxQuery.Values()).Do(ctx, f)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,34 +100,40 @@ func TestAdmin(t *testing.T) {
 			t.Errorf("%+v: got %q, want %q", q.MailboxQuery, got, q.want)
 		}
 	}
-	if m, err := c.Mailbox(ctx, "user.a", true); err != nil || m.Server != "b1" || m.State != "active" {
+	if m, err := admin.GetMailbox.At("user.a").WithFlag("consistent", true).Do(ctx, c); err != nil || m.Server != "b1" || m.State != "active" {
 		t.Error(m, err)
 	}
-	if _, err := c.Mailbox(ctx, "user.none", false); !errors.As(err, &e) || e.Code != 404 || e.Hint == "" {
+	if _, err := admin.GetMailbox.At("user.none").Do(ctx, c); !errors.As(err, &e) || e.Code != 404 || e.Hint == "" {
 		t.Error(err)
 	}
-	if h, err := c.History(ctx, "user.a"); err != nil || len(h) != 1 || h[0].Identity != "cyrus" {
+	if h, err := admin.GetHistory.At("user.a").Do(ctx, c); err != nil || len(h) != 1 || h[0].Identity != "cyrus" {
 		t.Error(h, err)
 	}
-	if l, err := c.Reservations(ctx); err != nil || len(l) != 1 || l[0].Name != "user.r" {
+	if l, err := admin.ListReservations.Do(ctx, c); err != nil || len(l) != 1 || l[0].Name != "user.r" {
 		t.Error(l, err)
 	}
-	if l, err := c.Conflicts(ctx); err != nil || len(l) != 0 {
+	if l, err := admin.ListConflicts.Do(ctx, c); err != nil || len(l) != 0 {
 		t.Error(l, err)
 	}
-	if rep, err := c.Digest(ctx); err != nil || !rep.Equal || len(rep.Nodes) != 2 {
+	if rep, err := admin.GetDigest.Do(ctx, c); err != nil || !rep.Equal || len(rep.Nodes) != 2 {
 		t.Error(rep, err)
 	}
 	st, err = f.Status(ctx)
 	if err != nil || st.Problem != "" || st.Leader != "c1" || len(st.Nodes) != 2 || st.Nodes[1].Suffrage != "learner" || st.Nodes[1].Raft != "follower" {
 		t.Errorf("%+v %v", st, err)
 	}
-	for path, want := range map[string]bool{"/livez": true, "/readyz": true, "/readyz?leader": false, "/readyz?barrier=5s": true, "/healthz/cluster": false} {
-		if h, err := f.Health(ctx, path); err != nil || h.OK != want {
-			t.Errorf("%s: %+v %v", path, h, err)
+	for i, c := range []struct {
+		check admin.Endpoint[admin.None, admin.Health]
+		want  bool
+	}{
+		{admin.CheckLive, true}, {admin.CheckReady, true}, {admin.CheckReady.WithFlag("leader", true), false},
+		{admin.CheckReady.With("barrier", "5s"), true}, {admin.CheckCluster, false},
+	} {
+		if h, err := c.check.Do(ctx, f); err != nil || h.OK != c.want {
+			t.Errorf("check %d: %+v %v", i, h, err)
 		}
 	}
-	if _, err := f.Health(ctx, "/readyz?barrier=x"); !errors.As(err, &e) || e.Code != 400 {
+	if _, err := admin.CheckReady.With("barrier", "x").Do(ctx, f); !errors.As(err, &e) || e.Code != 400 {
 		t.Error(err)
 	}
 	var saved bytes.Buffer
@@ -137,7 +143,7 @@ func TestAdmin(t *testing.T) {
 	if m, err := fsm.ReadSnapshot(&saved); err != nil || m.View().Len() != 5 {
 		t.Error(err)
 	}
-	if err := c.Remove(ctx, "nobody"); !errors.As(err, &e) || e.Code != 409 {
+	if _, err := admin.RemoveNode.At("nobody").Do(ctx, c); !errors.As(err, &e) || e.Code != 409 {
 		t.Error(err)
 	}
 

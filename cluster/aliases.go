@@ -4,7 +4,6 @@ import (
 	"murder/cluster/members/bootstrap"
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/outcome"
-	"murder/cluster/service"
 )
 
 // Role says what a node is for.
@@ -23,6 +22,3 @@ type Bootstrap = bootstrap.Config
 
 // ExitVersion ends a process whose program is too old for its cluster.
 const ExitVersion = outcome.ExitVersion
-
-// Reply is one node's response to Node.AskAll.
-type Reply = service.Reply

@@ -55,11 +55,8 @@ func register(ctx context.Context, n *Node, e *engine, askLeader bool) error {
 		// A snapshot can be older than this node's join. Without the leader's record, it would erase its admission number.
 		have, known := n.State().Node(n.cfg.NodeID)
 		if (askLeader || !known) && n.leading.Load() == nil {
-			have = fsm.Node{} // its maps are shared with the replica
-			l, err := n.leaderLink(ctx)
-			if err == nil {
-				err = l.Call(ctx, "record", struct{}{}, &have)
-			}
+			var err error
+			have, err = callRecord.LeaderOnce(ctx, n.host, struct{}{})
 			if err != nil {
 				return err
 			}

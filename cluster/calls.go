@@ -15,21 +15,28 @@ import (
 
 const askLimit = service.CallTimeout
 
+var (
+	callDigest   = service.Method[compare.Request, compare.Answer]{Name: "digest", Access: service.AnyMember}
+	callRecord   = service.Method[struct{}, fsm.Node]{Name: "record", Access: service.AnyMember}
+	callJoin     = service.Method[membership.JoinRequest, membership.JoinAnswer]{Name: "join", Access: service.Coordinators}
+	callTransfer = service.Method[admin.TransferRequest, service.None]{Name: "transfer", Access: service.Coordinators}
+)
+
 // calls are the requests about the node itself and about membership. A feature declares its own in its service.
 func (n *Node) calls() []service.Call {
 	setService := func(do string) service.Call {
-		return service.Handle(do, service.Coordinators, func(ctx context.Context, _ identity.Member, _ service.None) (service.None, error) {
+		return membership.CallDrain(do).Handle(func(ctx context.Context, _ identity.Member, _ struct{}) (service.None, error) {
 			return nil, n.standDownOrBack(ctx, do)
 		})
 	}
 	return []service.Call{
-		service.Handle("status", service.AnyMember, func(context.Context, identity.Member, service.None) (admin.NodeStatus, error) {
+		service.CallStatus.Handle(func(context.Context, identity.Member, struct{}) (admin.NodeStatus, error) {
 			return n.ownStatus(), nil
 		}),
-		service.Handle("digest", service.AnyMember, func(ctx context.Context, _ identity.Member, req compare.Request) (any, error) {
+		callDigest.Handle(func(ctx context.Context, _ identity.Member, req compare.Request) (compare.Answer, error) {
 			return n.copies.Answer(ctx, req)
 		}),
-		service.Handle(rollback.Call, service.Coordinators, func(_ context.Context, peer identity.Member, req rollback.Notice) (service.None, error) {
+		rollback.Call.Handle(func(_ context.Context, peer identity.Member, req rollback.Notice) (service.None, error) {
 			e := n.engine.Load()
 			if e == nil {
 				return nil, outcome.NotProposed("node %s is still starting", n.cfg.NodeID)
@@ -40,14 +47,14 @@ func (n *Node) calls() []service.Call {
 		setService("undrain"),
 
 		// The rest is for the leader. Another node never forwards what was forwarded to it.
-		service.Handle("record", service.AnyMember, func(_ context.Context, peer identity.Member, _ service.None) (fsm.Node, error) {
+		callRecord.Handle(func(_ context.Context, peer identity.Member, _ struct{}) (fsm.Node, error) {
 			if n.leading.Load() == nil {
 				return fsm.Node{}, n.notLeading()
 			}
 			rec, _ := n.State().Node(peer.Node)
 			return rec, nil
 		}),
-		service.Handle("join", service.Coordinators, func(ctx context.Context, _ identity.Member, req membership.JoinRequest) (membership.JoinAnswer, error) {
+		callJoin.Handle(func(ctx context.Context, _ identity.Member, req membership.JoinRequest) (membership.JoinAnswer, error) {
 			m := n.leading.Load()
 			if m == nil {
 				return membership.JoinAnswer{}, n.notLeading()
@@ -57,8 +64,8 @@ func (n *Node) calls() []service.Call {
 			}
 			return m.TakeIn(ctx, req)
 		}),
-		service.Handle("member", service.AnyMember, func(ctx context.Context, peer identity.Member, req membership.Request) (service.None, error) {
-			if err := service.RequireCoordinator(peer, "member"); err != nil && !req.Leaving(peer.Node) {
+		membership.CallChange.Handle(func(ctx context.Context, peer identity.Member, req membership.Request) (service.None, error) {
+			if err := service.RequireCoordinator(peer, membership.CallChange.Name); err != nil && !req.Leaving(peer.Node) {
 				return nil, err
 			}
 			m := n.leading.Load()
@@ -67,14 +74,14 @@ func (n *Node) calls() []service.Call {
 			}
 			return nil, m.Change(ctx, req)
 		}),
-		service.Handle("finalize", service.Coordinators, func(ctx context.Context, _ identity.Member, _ service.None) (admin.FinalizeAnswer, error) {
+		membership.CallFinalize.Handle(func(ctx context.Context, _ identity.Member, _ struct{}) (admin.FinalizeAnswer, error) {
 			m := n.leading.Load()
 			if m == nil {
 				return admin.FinalizeAnswer{}, n.notLeading()
 			}
 			return m.Finalize(ctx)
 		}),
-		service.Handle("transfer", service.Coordinators, func(ctx context.Context, _ identity.Member, req admin.TransferRequest) (service.None, error) {
+		callTransfer.Handle(func(ctx context.Context, _ identity.Member, req admin.TransferRequest) (service.None, error) {
 			if n.leading.Load() == nil {
 				return nil, n.notLeading()
 			}

@@ -17,7 +17,7 @@ func TestClockThatDiffers(t *testing.T) {
 	r := startRig(t, 3, 1)
 	found := func(at string) (clocks []admin.Finding) {
 		t.Helper()
-		all, err := adminClient(t, r.nodes[at]).Findings(testContext(t))
+		all, err := admin.ListFindings.Do(testContext(t), adminClient(t, r.nodes[at]))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -77,8 +77,6 @@ type Config struct {
 	// Serving says whether this process takes clients, or still has some that finish what they are doing; part of
 	// Status.
 	Serving func() bool
-	// Answers are requests of coordinators to this process that Node.AskAll sends.
-	Answers map[string]Answerer
 	// Register adds services to the node (package service). Open calls it once, before the node starts.
 	Register func(*service.Host, *backends.Registry)
 	// Exit ends the process after a fatal error; nil means os.Exit.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/consensus/lead"
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/transport"
@@ -56,7 +57,7 @@ func TestDeadServersAreReplaced(t *testing.T) {
 	write(t, spare, activate("user.a"))
 	back := r.open(r.cfgs[victim])
 	r.eventually("it is told", func() bool { return back.Status(ctx).Problem != "" && back.refusal.Load() != nil })
-	found, err := adminClient(t, back).Findings(ctx)
+	found, err := admin.ListFindings.Do(ctx, adminClient(t, back))
 	if err != nil || len(found) != 1 || found[0].Subject != victim { // and nobody is told to remove the others
 		t.Errorf("%s finds %+v: %v", victim, found, err)
 	}

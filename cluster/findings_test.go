@@ -2,12 +2,14 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/peer/identity"
+	"murder/cluster/service"
 	"murder/internal/mbox"
 )
 
@@ -26,7 +28,7 @@ func TestFindings(t *testing.T) {
 	// want looks for findings by "kind subject", each with a command.
 	want := func(kinds ...string) {
 		t.Helper()
-		found, err := c.Findings(testContext(t))
+		found, err := admin.ListFindings.Do(testContext(t), c)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +59,7 @@ func TestFindings(t *testing.T) {
 		return true
 	})
 	want()
-	found, err := c.Findings(testContext(t))
+	found, err := admin.ListFindings.Do(testContext(t), c)
 	if err != nil || len(found) != 4 || found[3].Detail != "on f1: hello from f1" {
 		t.Errorf("what the nodes say themselves: %+v %v", found, err)
 	}
@@ -85,32 +87,29 @@ func TestFindings(t *testing.T) {
 func TestAskAll(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
+	echo := service.Method[int, string]{Name: "echo"}
 	r.configure = func(cfg *Config) {
-		cfg.Answers = map[string]Answerer{"echo": func(_ context.Context, body json.RawMessage) (any, error) {
-			return cfg.NodeID + string(body), nil
-		}}
+		cfg.Register = serving(echo.Handle(func(_ context.Context, _ identity.Member, n int) (string, error) {
+			return cfg.NodeID + strconv.Itoa(n), nil
+		}))
 	}
 	r.grow(1, 1)
 	ask := func(node, method string) string {
 		ctx, cancel := context.WithTimeout(testContext(t), 10*time.Second)
 		defer cancel()
-		replies, err := r.nodes[node].AskAll(ctx, method, 7)
-		if err != nil {
-			t.Fatal(err)
-		}
 		var said []string
-		for _, a := range replies {
-			said = append(said, a.Node, string(a.Body))
+		for _, a := range (service.Method[int, string]{Name: method}).AskAll(ctx, r.nodes[node].host, 7) {
+			said = append(said, a.Node.ID, a.Out)
 			if a.Err != nil {
 				said = append(said, a.Err.Error())
 			}
 		}
 		return strings.Join(said, " ")
 	}
-	if got := ask("c1", "echo"); got != `c1 "c17" f1 "f17"` {
+	if got := ask("c1", "echo"); got != "c1 c17 f1 f17" {
 		t.Error(got)
 	}
-	if got := ask("f1", "echo"); got != `f1 "f17"` {
+	if got := ask("f1", "echo"); got != "f1 f17" {
 		t.Error(got)
 	}
 	if got := ask("c1", "nothing"); !strings.Contains(got, "f1  node f1 does not support the request") {

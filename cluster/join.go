@@ -24,6 +24,7 @@ import (
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/outcome"
 	"murder/cluster/peer/transport"
+	"murder/cluster/service"
 	"murder/fsm"
 )
 
@@ -246,7 +247,7 @@ func (n *Node) welcome(ctx context.Context, addrs []string) (refused error) {
 		asking, cancel := context.WithTimeout(ctx, askLimit)
 		l, err := n.links.Get(asking, addr, addr)
 		if err == nil {
-			err = l.Call(asking, "status", struct{}{}, nil)
+			_, err = service.CallStatus.OnLink(asking, l, struct{}{})
 		}
 		cancel()
 		switch {
@@ -319,7 +320,7 @@ func (n *Node) serveJoin(ctx context.Context, conn *tls.Conn) {
 
 	var req membership.JoinRequest
 	var data []byte
-	if name != "join" {
+	if name != callJoin.Name {
 		data, err = n.host.ServeTokenHolder(ctx, name, d.Buf)
 	} else if err = json.Unmarshal(d.Buf, &req); err == nil {
 		var answer membership.JoinAnswer
@@ -346,11 +347,7 @@ func (n *Node) takeInOrPass(ctx context.Context, req membership.JoinRequest) (an
 	if r := n.leading.Load(); r != nil {
 		return r.TakeIn(ctx, req)
 	}
-	l, err := n.leaderLink(ctx)
-	if err != nil {
-		return answer, err
-	}
-	return answer, l.Call(ctx, "join", req, &answer)
+	return callJoin.LeaderOnce(ctx, n.host, req)
 }
 
 // bootToken is how long a token lives that a node gets which bootstraps: it joins with it at once.

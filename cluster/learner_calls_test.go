@@ -7,6 +7,8 @@ import (
 	"murder/cluster/members/membership"
 	"murder/cluster/members/rollback"
 	"murder/cluster/peer/identity"
+	"murder/cluster/service"
+	"murder/fsm"
 )
 
 func TestLearnersCannotManageTheCluster(t *testing.T) {
@@ -20,10 +22,11 @@ func TestLearnersCannotManageTheCluster(t *testing.T) {
 	for id, other := range map[string]string{"f1": "a1", "a1": "f1"} {
 		n := r.nodes[id]
 		refused := func(call string, req membership.Request) {
-			err := n.host.Call(ctx, "c1", r.nodes["c1"].Address(), call, req, nil)
+			c1 := fsm.Node{ID: "c1", Address: r.nodes["c1"].Address()}
+			_, err := service.Method[membership.Request, service.None]{Name: call}.Call(ctx, n.host, c1, req)
 			wantRefusal(t, id+" "+call+" "+req.Do, err, "only coordinators")
 		}
-		for _, call := range []string{"authority", "join", "finalize", "transfer", "drain", rollback.Call} {
+		for _, call := range []string{"authority", "join", "finalize", "transfer", "drain", rollback.Call.Name} {
 			refused(call, membership.Request{})
 		}
 		refused("member", membership.Request{Do: "remove", Node: other})

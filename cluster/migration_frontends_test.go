@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,6 +10,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/migration"
+	"murder/cluster/peer/identity"
+	"murder/cluster/service"
 )
 
 // The end is not declared while a Cyrus frontend follows the old master, and when that dies the frontend is named.
@@ -20,7 +21,7 @@ func TestFrontendsBehindTheOldMaster(t *testing.T) {
 	var both atomic.Bool
 	m.configure = func(c *Config) {
 		id := c.NodeID
-		c.Answers = map[string]Answerer{migration.AskFollowers: func(context.Context, json.RawMessage) (any, error) {
+		c.Register = serving(migration.AskFollowers.Handle(func(context.Context, identity.Member, service.None) ([]netip.Addr, error) {
 			switch {
 			case id == "f1":
 				return []netip.Addr{netip.MustParseAddr("::ffff:192.0.2.1")}, nil
@@ -28,7 +29,7 @@ func TestFrontendsBehindTheOldMaster(t *testing.T) {
 				return []netip.Addr{netip.MustParseAddr("192.0.2.2")}, nil
 			}
 			return nil, nil
-		}}
+		}))
 		if c.Role.Member() == Coordinator {
 			c.Migration = &migration.Config{Master: "old.example:3905", Old: &oldClient{m.old}, Patience: 1, Quiet: 1, Frontends: []string{"192.0.2.1", "192.0.2.2"}}
 		}

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"net/netip"
 	"slices"
 	"strings"
@@ -12,6 +11,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/migration"
+	"murder/cluster/peer/identity"
+	"murder/cluster/service"
 	"murder/internal/mbox"
 )
 
@@ -22,7 +23,7 @@ func TestBackendsThatCannotSignOn(t *testing.T) {
 	var mended atomic.Bool
 	m.configure = func(c *Config) {
 		id := c.NodeID
-		c.Answers = map[string]Answerer{migration.AskSignOns: func(context.Context, json.RawMessage) (any, error) {
+		c.Register = serving(migration.AskSignOns.Handle(func(context.Context, identity.Member, service.None) ([]admin.SignOn, error) {
 			switch {
 			case id == "c1":
 				return []admin.SignOn{
@@ -34,7 +35,7 @@ func TestBackendsThatCannotSignOn(t *testing.T) {
 				return []admin.SignOn{{Peer: netip.MustParseAddr("192.0.2.2"), Servers: []string{"192.0.2.2"}, Mechanism: "PLAIN", Signed: time.Millisecond}}, nil
 			}
 			return nil, nil
-		}}
+		}))
 		if c.Role.Member() == Coordinator {
 			c.Migration = &migration.Config{Master: "old.example:3905", Old: &oldClient{m.old}, Patience: 1, Quiet: 1}
 			c.AuthorizedBackends = []mbox.Server{"192.0.2.1", "192.0.2.2", "192.0.2.3"}

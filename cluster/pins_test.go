@@ -314,7 +314,7 @@ func TestPinRequestsAreChecked(t *testing.T) {
 		"has changed": {keyOf(f1), next, rec.Index - 1},
 		"public key":  {keyOf(f1), []byte("none"), rec.Index},
 	} {
-		wantRefusal(t, reason, f1.host.CallLeader(testContext(t), "pin-key", req, nil), reason)
+		wantRefusal(t, reason, callLeader(testContext(t), f1, "pin-key", req), reason)
 	}
 	if now, _ := c1.State().Node("f1"); now.Index != rec.Index {
 		t.Errorf("the record has changed: %+v", now)

@@ -56,7 +56,7 @@ func TestRepair(t *testing.T) {
 	// Two servers claim a name: the holder keeps it, or the claimant gets it.
 	write(t, n, act("user.k", "b1!p", "s1"), act("user.g", "b1!p", "s1"))
 	write(t, n, act("user.k", "b2!q", "s2"), act("user.g", "b2!q", "s2"))
-	if d, err := f.Detail(ctx, "user.k", true); err != nil || len(d.Claims) != 1 || d.Claims[0].Claim != "b2!q" {
+	if d, err := admin.GetDetail.At("user.k").WithFlag("consistent", true).Do(ctx, f); err != nil || len(d.Claims) != 1 || d.Claims[0].Claim != "b2!q" {
 		t.Fatal(d, err)
 	}
 	refused(admin.RepairRequest{Do: admin.DoResolve, Name: "user.k"}, "b1 holds it, b2 claims it")

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"path/filepath"
 	"time"
 
@@ -71,7 +70,7 @@ func (n *Node) registerServices() {
 	h.Register(service.Service{Name: "node", Calls: append(n.calls(), service.Relay(h))})
 	h.Register(service.Service{Name: "second cluster", Findings: func() []admin.Finding { return secondClusterFindings(n) }})
 	timeline.Register(h)
-	n.Client = membership.NewClient(h.CallLeader)
+	n.Client = membership.NewClient(h)
 	h.Keys, h.CommonNow = keys, func(ctx context.Context) time.Time { return commonNow(n.Status(ctx), n.now()) }
 	n.Issuer = jointoken.NewIssuer(h)
 	n.acks = rollback.New(h, ownRaft)
@@ -91,25 +90,9 @@ func (n *Node) registerServices() {
 	n.pki = pki.New(h, pki.Node{DataDir: n.cfg.DataDir, Keys: keys, Gossips: n.cfg.GossipListen != "", Gossip: n.gossip.Load})
 	n.Rotator = n.pki
 
-	process := service.Service{Name: "process"}
-	for name, answer := range n.cfg.Answers {
-		process.Calls = append(process.Calls, service.Handle(name, service.Coordinators,
-			func(ctx context.Context, _ identity.Member, body json.RawMessage) (any, error) {
-				return answer(ctx, body)
-			}))
-	}
-	h.Register(process)
 	if n.cfg.Register != nil {
 		n.cfg.Register(h, n.backends)
 	}
-}
-
-// Answerer answers a request of another node to this process, in JSON.
-type Answerer func(ctx context.Context, body json.RawMessage) (any, error)
-
-// AskAll is service.Host.AskAll.
-func (n *Node) AskAll(ctx context.Context, method string, in any) ([]Reply, error) {
-	return n.host.AskAll(ctx, method, in)
 }
 
 // Backends returns the list of backends.

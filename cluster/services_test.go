@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -14,9 +15,25 @@ import (
 	"murder/cluster/service"
 )
 
+// serving returns a Config.Register that adds one call.
+func serving(c service.Call) func(*service.Host, *backends.Registry) {
+	return func(h *service.Host, _ *backends.Registry) {
+		h.Register(service.Service{Name: "test", Calls: []service.Call{c}})
+	}
+}
+
+// callLeader sends a request of any type, as another release might.
+func callLeader[In any](ctx context.Context, n *Node, name string, in In) error {
+	_, err := service.Method[In, json.RawMessage]{Name: name}.Leader(ctx, n.host, in)
+	return err
+}
+
 // One registration gives a feature a task on every node, a leader task that follows the leader, calls and findings.
 func TestRegisteredService(t *testing.T) {
 	t.Parallel()
+	open := service.Method[string, string]{Name: "open", Access: service.AnyMember}
+	closed := service.Method[string, string]{Name: "closed", Access: service.Coordinators}
+	fails := service.Method[service.None, service.None]{Name: "fails", Access: service.AnyMember}
 	var running atomic.Int32
 	leading := map[string]*atomic.Bool{"c1": {}, "c2": {}, "c3": {}, "f1": {}}
 	r := newRig(t)
@@ -30,9 +47,9 @@ func TestRegisteredService(t *testing.T) {
 			h.Register(service.Service{
 				Name: "test",
 				Calls: []service.Call{
-					service.Handle("open", service.AnyMember, who),
-					service.Handle("closed", service.Coordinators, who),
-					service.Handle("fails", service.AnyMember, func(context.Context, identity.Member, service.None) (service.None, error) {
+					open.Handle(who),
+					closed.Handle(who),
+					fails.Handle(func(context.Context, identity.Member, service.None) (service.None, error) {
 						return nil, errors.New("no luck")
 					}),
 				},
@@ -67,11 +84,10 @@ func TestRegisteredService(t *testing.T) {
 		return true
 	})
 	for id, n := range r.nodes {
-		var got string
-		if err := n.host.CallLeader(ctx, "open", "hello", &got); err != nil || got != "hello "+id+" from "+leader {
+		if got, err := open.Leader(ctx, n.host, "hello"); err != nil || got != "hello "+id+" from "+leader {
 			t.Errorf("%s got %q, %v", id, got, err)
 		}
-		err := n.host.CallLeader(ctx, "closed", "hello", nil)
+		_, err := closed.Leader(ctx, n.host, "hello")
 		if id == "f1" {
 			wantRefusal(t, "a frontend's call", err, `only coordinators may do this (request "closed")`)
 		} else if err != nil {
@@ -79,8 +95,8 @@ func TestRegisteredService(t *testing.T) {
 		}
 	}
 	f1 := r.nodes["f1"]
-	wantRefusal(t, "a request of the wrong type", f1.host.CallLeader(ctx, "open", 7, nil), "request:")
-	wantRefusal(t, "a handler's error", f1.host.CallLeader(ctx, "fails", nil, nil), "no luck")
+	wantRefusal(t, "a request of the wrong type", callLeader(ctx, f1, "open", 7), "request:")
+	wantRefusal(t, "a handler's error", callLeader(ctx, f1, "fails", service.None(nil)), "no luck")
 	if found := r.nodes[leader].Findings(ctx); !slices.ContainsFunc(found, func(f admin.Finding) bool { return f.Kind == "test" && f.Subject == "f1" }) {
 		t.Errorf("the frontend's finding is missing: %+v", found)
 	}

@@ -29,7 +29,7 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	err = l.Call(ctx, "transfer", admin.TransferRequest{To: to}, nil)
+	_, err = callTransfer.OnLink(ctx, l, admin.TransferRequest{To: to})
 	if err != nil && outcome.ClassOf(err) != outcome.ClassUnknown {
 		return err
 	}

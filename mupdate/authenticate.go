@@ -93,10 +93,14 @@ func authText(err error) string {
 		return "malformed response"
 	case errors.Is(err, errFenced): // the password was right
 		return err.Error()
-	case errors.Is(err, errNoRole), errors.Is(err, errProxy), errors.Is(err, auth.ErrNotAuthorized):
+	case isUnauthorized(err):
 		return "not authorized"
 	}
 	return "authentication failed"
+}
+
+func isUnauthorized(err error) bool {
+	return errors.Is(err, errNoRole) || errors.Is(err, errProxy) || errors.Is(err, auth.ErrNotAuthorized)
 }
 
 // checkAuth wants the mechanism as a string (Cyrus) or an atom (RFC 3656 section 5), and perhaps an

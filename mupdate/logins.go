@@ -1,6 +1,7 @@
 package mupdate
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
 	"sync"
@@ -11,12 +12,14 @@ import (
 
 // Login is the last attempt of a backend's identity to log in from one address.
 type Login struct {
-	Peer     netip.Addr
-	Identity string
-	Known    bool          // the identity exists
-	Servers  []mbox.Server // that the identity is bound to; otherwise those that have written from Peer
-	Refusal  string        // "" if it succeeded
-	At       time.Time
+	Peer         netip.Addr
+	Identity     string
+	Known        bool          // the identity exists
+	Servers      []mbox.Server // that the identity is bound to; otherwise those that have written from Peer
+	Refusal      string        // "" if it succeeded
+	Fenced       bool          // the password was right, but the backend is fenced
+	Unauthorized bool          // the password was right, but not for what it asked
+	At           time.Time
 }
 
 // logins is keyed by identity as well as by address, unlike signOns: backends behind one address must not hide each
@@ -42,7 +45,7 @@ func (l *logins) record(c *conn, name string, err error) {
 	// A refusal is delayed, and must not count as newer than a login that has succeeded meanwhile.
 	login := Login{Peer: c.peer.Addr(), Identity: name, Known: known, Servers: id.Servers, At: c.since}
 	if err != nil {
-		login.Refusal = authText(err)
+		login.Refusal, login.Fenced, login.Unauthorized = authText(err), errors.Is(err, errFenced), isUnauthorized(err)
 	}
 	key := loginKey{peer: login.Peer}
 	if known {

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
@@ -51,7 +50,7 @@ func serveAudited(auditor Auditor, route Route, w http.ResponseWriter, r *http.R
 	caller := CallerOf(r.Context())
 	t := &trail{auditor: auditor, route: route, event: SiteEvent{Kind: EventAdmin, By: caller.Operator(""), From: caller.From, Polled: route.Polled}}
 	t.fields.addURL(route, r)
-	if slices.ContainsFunc(route.Query, func(p Param) bool { return p.Name == "apply" }) {
+	if route.takes("apply") {
 		t.plan = !r.URL.Query().Has("apply")
 	}
 	r = r.WithContext(context.WithValue(r.Context(), trailKey{}, t))

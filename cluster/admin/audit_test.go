@@ -57,12 +57,11 @@ func TestRoutesAreAuditedUnlessTheyOptOut(t *testing.T) {
 		return response{in.Apply || r.URL.Path == "/always", 3, "generated", "of an earlier attempt"}, nil
 	}
 	route := func(path, event string, readOnly bool) Route {
-		return JSON(Route{Method: "POST", Path: path, Access: AccessAdmin, Summary: "x", Event: event, ReadOnly: readOnly}, handle)
+		return Endpoint[request, response]{Method: "POST", Path: path, Access: AccessAdmin, Summary: "x", Event: event, ReadOnly: readOnly}.HandleRequest(handle)
 	}
 	routes := []Route{route("/new", "", false), route("/set", "changed", false), route("/always", "declared", false), route("/test", "", true),
-		JSON(Route{Method: "POST", Path: "/now", Access: AccessAdmin, Summary: "x", Event: "declared", Immediate: true}, handle)}
-	routes = append(routes, JSON(Route{Method: "POST", Path: "/round", Access: AccessAdmin, Summary: "x", Event: "compared", Immediate: true},
-		func(context.Context, *http.Request, request) (report, error) { return report{"no route"}, nil }))
+		Endpoint[request, response]{Method: "POST", Path: "/now", Access: AccessAdmin, Summary: "x", Event: "declared", Immediate: true}.HandleRequest(handle)}
+	routes = append(routes, Endpoint[request, report]{Method: "POST", Path: "/round", Access: AccessAdmin, Summary: "x", Event: "compared", Immediate: true}.HandleRequest(func(context.Context, *http.Request, request) (report, error) { return report{"no route"}, nil }))
 	routes = append(routes, MigrationRoutes(migrated{})...)
 	for _, c := range []struct {
 		path     string
@@ -91,7 +90,7 @@ func TestRoutesAreAuditedUnlessTheyOptOut(t *testing.T) {
 	} {
 		var got auditList
 		ctx := WithCaller(t.Context(), Caller{Name: "root", From: "socket", Access: AccessAdmin, Delegate: c.delegate})
-		_, _ = Call[response](ctx, NewLocalClient(NewAuditedHandler(routes, &got)).As("ops"), "POST", c.path, c.in) // the record has the error
+		_, _ = Endpoint[request, response]{Method: "POST", Path: c.path}.Call(ctx, NewLocalClient(NewAuditedHandler(routes, &got)).As("ops"), c.in) // the record has the error
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s %+v:\n got %q\nwant %q", c.path, c.in, got, c.want)
 		}

@@ -1,7 +1,8 @@
 package admin
 
-// PathPendingConfig returns a PendingConfig.
-const PathPendingConfig = "/v1/config/pending"
+// GetPendingConfig is served by the daemon.
+var GetPendingConfig = Endpoint[None, PendingConfig]{Method: "GET", Path: "/v1/config/pending", Access: AccessAdmin,
+	Summary: "List the keys in the node's file that wait for a reload or a restart."}
 
 // PendingConfig names the keys whose values in a node's file are not in use yet, by what applies them.
 type PendingConfig struct {

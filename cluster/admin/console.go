@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"context"
-	"net/http"
 	"strings"
 	"time"
 )
@@ -20,10 +18,9 @@ type ConsoleLink struct {
 	Tunnel string `json:"tunnel,omitempty"`
 }
 
-// ConsoleLink creates a login link to the node's web console.
-func (c *Client) ConsoleLink(ctx context.Context, by string) (ConsoleLink, error) {
-	return Call[ConsoleLink](ctx, c, http.MethodPost, "/v1/console/links", ConsoleLinkRequest{by})
-}
+// CreateConsoleLink is served by the daemon.
+var CreateConsoleLink = Endpoint[ConsoleLinkRequest, ConsoleLink]{Method: "POST", Path: "/v1/console/links", Subject: "a console link", Event: "created", Access: AccessAdmin,
+	Summary: "Create a link that logs in one browser to this node's [console](../guides/console.md), within 60 seconds."}
 
 // BriefError reduces a connection error to the address and the system's own words, and a refused login to the backend's.
 func BriefError(err string) string {

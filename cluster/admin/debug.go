@@ -1,7 +1,13 @@
 package admin
 
-// PathDebug lists the diagnostic files. PathDebug/NODE/FILE returns one.
-const PathDebug = "/v1/debug"
+// The endpoints of package debug.
+var (
+	ListDebugFiles = Endpoint[None, DebugIndex]{Method: "GET", Path: "/v1/debug", Access: AccessAdmin,
+		Summary: "List the nodes and files that `murderctl debug` can collect here."}
+	GetDebugFile = Endpoint[None, DebugFile]{Method: "GET", Path: "/v1/debug/{node}/{file}", Access: AccessAdmin,
+		Summary: "Get a diagnostic file of this node or, on a coordinator, of any member.",
+		Query:   []Param{{Name: "seconds", Summary: "length of the CPU profile, 1 to 20; default 1"}}}
+)
 
 // MaxProfileSeconds is the longest CPU profile.
 const MaxProfileSeconds = 20

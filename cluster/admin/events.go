@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"context"
-	"net/http"
 	"net/url"
 	"strconv"
 	"time"
@@ -63,13 +61,28 @@ type EventList struct {
 	Only    string            `json:"only,omitempty"`
 }
 
-// Events lists the latest events of all nodes.
-func (c *Client) Events(ctx context.Context, q EventQuery) (EventList, error) {
+// The endpoints of package events.
+var (
+	ReportAction = Endpoint[Action, SiteEvent]{Method: "POST", Path: "/v1/events", Access: AccessAdmin, ReadOnly: true, // the request is its own record
+		Summary: "Add a change that the client makes itself to the audit log. Send it again with `done`, and the first response's `at` as `started`."}
+	ListEvents = Endpoint[None, EventList]{Method: "GET", Path: "/v1/events", Access: AccessRead,
+		Summary: "List the latest events of mailboxes, nodes and backends, and the audit log, newest first.",
+		Query: []Param{
+			{Name: "kind", Summary: "`mailbox`, `node`, `backend`, or `admin` for the audit log"},
+			{Name: "subject", Summary: "a part of the name"},
+			{Name: "by", Summary: "only what this administrator did, or `cluster`"},
+			{Name: "before", Summary: "only events before this time"},
+			{Name: "limit", Summary: "at most 1000; default 100"},
+		}}
+)
+
+// Values returns the parameters of ListEvents.
+func (q EventQuery) Values() url.Values {
 	v := url.Values{"kind": {q.Kind}, "subject": {q.Subject}, "limit": {strconv.Itoa(q.Limit)}, "by": {q.By}}
 	if !q.Before.IsZero() {
 		v.Set("before", q.Before.Format(time.RFC3339Nano))
 	}
-	return Call[EventList](ctx, c, http.MethodGet, "/v1/events?"+v.Encode(), nil)
+	return v
 }
 
 // Text says what happened to the mailbox, as a sentence without its subject.

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -48,9 +47,4 @@ type Finding struct {
 // Finder is what the handler needs of a node to find what needs a human.
 type Finder interface {
 	Findings(context.Context) []Finding
-}
-
-// Findings lists what needs a human.
-func (c *Client) Findings(ctx context.Context) (a []Finding, err error) {
-	return a, c.do(ctx, http.MethodGet, "/v1/findings", nil, &a)
 }

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"net/http"
 	"strings"
 	"time"
 )
@@ -46,9 +45,4 @@ type RotateRequest struct {
 // Rotator is what the handler needs of a node to replace the cluster's keys.
 type Rotator interface {
 	RotateKeys(context.Context, RotateRequest) (Keys, error)
-}
-
-// RotateKeys begins the next step of replacing the cluster's keys, if all nodes have taken the one before.
-func (c *Client) RotateKeys(ctx context.Context, req RotateRequest) (a Keys, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/cluster/rotate-keys", req, &a)
 }

@@ -2,12 +2,16 @@ package admin
 
 import "time"
 
-// The routes of user locks.
-const (
-	PathLock   = "/v1/users/lock"
-	PathUnlock = "/v1/users/unlock"
-	PathLocks  = "/v1/users/locks"
-	PathRevoke = "/v1/users/revoke"
+// The endpoints of package userlock.
+var (
+	LockUser = Endpoint[LockRequest, LockReport]{Method: "POST", Path: "/v1/users/lock", Access: AccessHelpDesk, Event: "locked",
+		Summary: "Refuse a user's logins on all frontends, and close their sessions. Mail is still delivered."}
+	UnlockUser = Endpoint[LockRequest, LockReport]{Method: "POST", Path: "/v1/users/unlock", Access: AccessHelpDesk, Event: "unlocked",
+		Summary: "Remove a user's lock. With `reset`, remove the user's token `binding` or `revocations` instead."}
+	RevokeCredential = Endpoint[RevokeRequest, RevokeReport]{Method: "POST", Path: "/v1/users/revoke", Access: AccessAdmin, Event: "checked for credentials to revoke",
+		Summary: "Make all frontends refuse a line that was removed or replaced in one frontend's file of users or app passwords."}
+	ListLocks = Endpoint[None, []UserLock]{Method: "GET", Path: "/v1/users/locks", Access: AccessRead,
+		Summary: "List the locked users."}
 )
 
 // LockRequest locks or unlocks a user.

@@ -20,7 +20,8 @@ const (
 	stateMissing = "missing"
 )
 
-func (q MailboxQuery) values() url.Values {
+// Values returns the parameters of ListMailboxes.
+func (q MailboxQuery) Values() url.Values {
 	v := make(url.Values)
 	for key, value := range map[string]string{"prefix": q.Prefix, "pattern": q.Pattern, "server": q.Server, "state": q.State, "after": q.After} {
 		if value != "" {

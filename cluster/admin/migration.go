@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"net/http"
 	"net/netip"
 	"time"
 )
@@ -168,47 +167,42 @@ type Migrator interface {
 // migrateLimit is for what waits until the master has been given all that it is owed.
 const migrateLimit = time.Hour
 
+// The endpoints that read the state of a migration.
+var (
+	GetMigration = Endpoint[None, MigrationStatus]{Method: "GET", Path: "/v1/migration", Access: AccessRead, Timeout: migrateLimit,
+		Summary: "Describe the state of the migration."}
+	CompareMaps = Endpoint[None, MigrationDifferences]{Method: "GET", Path: "/v1/migration/differences", Access: AccessAdmin, Timeout: migrateLimit,
+		Summary: "Compare the map with the old master's. Writes at the old master wait meanwhile."}
+)
+
+var migrationSteps = map[string]string{
+	MigrateFollow:   "Plan or start following the old master.",
+	MigrateTakeover: "Plan or apply the takeover: this cluster becomes authoritative.",
+	MigrateRollback: "Plan or apply a rollback: the old master becomes authoritative again.",
+	MigrateFinalize: "Plan or apply the end of the migration: the old master is no longer updated.",
+	MigrateAbort:    "Plan or apply the cancellation of the migration.",
+}
+
+// MigrationStep returns the endpoint for one of the Migrate constants. A step may take long while much is owed to the master;
+// GetMigration shows its progress.
+func MigrationStep(do string) Endpoint[MigrationRequest, MigrationAnswer] {
+	return Endpoint[MigrationRequest, MigrationAnswer]{Method: "POST", Path: "/v1/migration/" + do, Access: AccessAdmin, Timeout: migrateLimit,
+		Summary: migrationSteps[do], Subject: "migration step " + do, Event: "applied"}
+}
+
 // MigrationRoutes are the routes of a migration from a Cyrus Murder.
 func MigrationRoutes(m Migrator) []Route {
-	step := func(do, summary string) Route {
-		return JSON(Route{Method: "POST", Path: "/v1/migration/" + do, Access: AccessAdmin, Timeout: migrateLimit, Summary: summary,
-			Subject: "migration step " + do, Event: "applied"},
-			func(ctx context.Context, _ *http.Request, req MigrationRequest) (MigrationAnswer, error) {
-				req.By = CallerOf(ctx).Operator(req.By)
-				if t := trailOf(ctx); t != nil {
-					t.unchanged = !req.Apply // the plan of a step that was taken earlier also says "applied"
-				}
-				return m.Migrate(ctx, do, req)
-			})
+	routes := []Route{
+		GetMigration.Handle(func(ctx context.Context, _ None) (MigrationStatus, error) { return m.Migration(ctx) }),
+		CompareMaps.Handle(func(ctx context.Context, _ None) (MigrationDifferences, error) { return m.MigrationDifferences(ctx) }),
 	}
-	return []Route{
-		JSON(Route{Method: "GET", Path: "/v1/migration", Access: AccessRead, Timeout: migrateLimit, Summary: "Describe the state of the migration."},
-			func(ctx context.Context, _ *http.Request, _ None) (MigrationStatus, error) { return m.Migration(ctx) }),
-		JSON(Route{Method: "GET", Path: "/v1/migration/differences", Access: AccessAdmin, Timeout: migrateLimit,
-			Summary: "Compare the map with the old master's. Writes at the old master wait meanwhile."},
-			func(ctx context.Context, _ *http.Request, _ None) (MigrationDifferences, error) {
-				return m.MigrationDifferences(ctx)
-			}),
-		step(MigrateFollow, "Plan or start following the old master."),
-		step(MigrateTakeover, "Plan or apply the takeover: this cluster becomes authoritative."),
-		step(MigrateRollback, "Plan or apply a rollback: the old master becomes authoritative again."),
-		step(MigrateFinalize, "Plan or apply the end of the migration: the old master is no longer updated."),
-		step(MigrateAbort, "Plan or apply the cancellation of the migration."),
+	for do := range migrationSteps {
+		routes = append(routes, MigrationStep(do).Handle(func(ctx context.Context, req MigrationRequest) (MigrationAnswer, error) {
+			if t := trailOf(ctx); t != nil {
+				t.unchanged = !req.Apply // the plan of a step that was taken earlier also says "applied"
+			}
+			return m.Migrate(ctx, do, req)
+		}))
 	}
-}
-
-// Migration says where a migration stands.
-func (c *Client) Migration(ctx context.Context) (a MigrationStatus, err error) {
-	return a, c.do(ctx, http.MethodGet, "/v1/migration", nil, &a)
-}
-
-// Migrate plans or makes a change of phase: do is one of the Migrate constants. It may take long while much is owed to
-// the master; Migration shows how it goes on.
-func (c *Client) Migrate(ctx context.Context, do string, req MigrationRequest) (a MigrationAnswer, err error) {
-	return a, c.do(ctx, http.MethodPost, "/v1/migration/"+do, req, &a)
-}
-
-// MigrationDifferences compares both maps. The master's writers wait while it lists its own.
-func (c *Client) MigrationDifferences(ctx context.Context) (a MigrationDifferences, err error) {
-	return a, c.do(ctx, http.MethodGet, "/v1/migration/differences", nil, &a)
+	return routes
 }

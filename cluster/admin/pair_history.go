@@ -2,8 +2,9 @@ package admin
 
 import "time"
 
-// PathPairHistory returns a PairHistory for each pair.
-const PathPairHistory = "/v1/backends/replicas/protection"
+// GetPairHistory is served by package pairhistory.
+var GetPairHistory = Endpoint[None, []PairHistory]{Method: "GET", Path: "/v1/backends/replicas/protection", Access: AccessRead,
+	Summary: "List each pair's [state and lag](console.md#history-of-a-pair) for each minute of the last day."}
 
 // PairState is how well a pair protected its mail. A greater one is worse. The numbers are stored, and part of the API.
 type PairState int8

@@ -43,7 +43,7 @@ func TestPatient(t *testing.T) {
 		return nil
 	}})
 	var e *Error
-	if err := c.Join(ctx, "token"); !errors.As(err, &e) || e.Code != http.StatusServiceUnavailable || e.Hint == "" {
+	if _, err := JoinCluster.Call(ctx, c, JoinRequest{Token: "token"}); !errors.As(err, &e) || e.Code != http.StatusServiceUnavailable || e.Hint == "" {
 		t.Errorf("got %v", err)
 	}
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -133,61 +132,52 @@ type Process interface {
 	AllowShrink() error
 }
 
+// The endpoints of ProcessRoutes.
+var (
+	ListBackends = Endpoint[None, BackendList]{Method: "GET", Path: "/v1/backends", Access: AccessLocal,
+		Summary: "List the backends and whether the frontends can reach them.",
+		Query: []Param{{Name: "ping", Switch: true, Summary: "the frontends first probe each backend, and one of them reads its disk space"},
+			{Name: "routine", Switch: true, Summary: "with ping, for repeated queries: certificates and working services other than IMAP and LMTP are not probed, and disk space is read only once"}, AllParam}}
+	TryUser = Endpoint[UserQuestion, UserTrial]{Method: "POST", Path: "/v1/users/test", ReadOnly: true, Access: AccessAdmin,
+		Summary: "Test a login against every authentication source."}
+	ForgetUser = Endpoint[ForgetRequest, None]{Method: "POST", Path: "/v1/users/forget", Subject: "the authentication cache", Event: "cleared", Access: AccessAdmin,
+		Summary: "Clear the authentication cache for one user, or for all."}
+	AllowShrink = Endpoint[None, None]{Method: "POST", Path: "/v1/mupdate/allow-shrink", Subject: "the next MUPDATE dump", Event: "allowed to shrink", Access: AccessAdmin,
+		Summary: "Allow this node's next MUPDATE dump to be much smaller than the previous one."}
+)
+
+// ListBackends after the frontends have connected to each backend. PollBackends is for repeated queries.
+var (
+	PingBackends = ListBackends.WithFlag("ping", true)
+	PollBackends = PingBackends.WithFlag("routine", true)
+)
+
 // ProcessRoutes are the routes about the running program.
 func ProcessRoutes(p Process) []Route {
 	return []Route{
-		JSON(Route{Method: "GET", Path: "/v1/backends", Access: AccessLocal, Summary: "List the backends and whether the frontends can reach them.",
-			Query: []Param{{"ping", "the frontends first probe each backend, and one of them reads its disk space"},
-				{"routine", "with ping, for repeated queries: certificates and working services other than IMAP and LMTP are not probed, and disk space is read only once"}, AllParam}},
-			func(ctx context.Context, r *http.Request, _ None) (BackendList, error) {
-				ctx = context.WithValue(ctx, routineKey{}, r.URL.Query().Has("routine"))
-				return p.Backends(Scoped(ctx, r), r.URL.Query().Has("ping"))
-			}),
-		JSON(Route{Method: "POST", Path: "/v1/users/test", ReadOnly: true, Access: AccessAdmin, Summary: "Test a login against every authentication source."},
-			func(ctx context.Context, _ *http.Request, q UserQuestion) (UserTrial, error) {
-				return p.TryUser(ctx, q)
-			}),
-		JSON(Route{Method: "POST", Path: "/v1/users/forget", Subject: "the authentication cache", Event: "cleared", Access: AccessAdmin, Summary: "Clear the authentication cache for one user, or for all."},
-			func(ctx context.Context, _ *http.Request, f ForgetRequest) (None, error) {
-				return None{}, p.ForgetUser(ctx, f.User, f.AllNodes)
-			}),
-		JSON(Route{Method: "POST", Path: "/v1/mupdate/allow-shrink", Subject: "the next MUPDATE dump", Event: "allowed to shrink", Access: AccessAdmin,
-			Summary: "Allow this node's next MUPDATE dump to be much smaller than the previous one."},
-			func(context.Context, *http.Request, None) (None, error) { return None{}, p.AllowShrink() }),
+		ListBackends.HandleRequest(func(ctx context.Context, r *http.Request, _ None) (BackendList, error) {
+			ctx = context.WithValue(ctx, routineKey{}, r.URL.Query().Has("routine"))
+			return p.Backends(Scoped(ctx, r), r.URL.Query().Has("ping"))
+		}),
+		TryUser.Handle(p.TryUser),
+		ForgetUser.Handle(func(ctx context.Context, f ForgetRequest) (None, error) {
+			return None{}, p.ForgetUser(ctx, f.User, f.AllNodes)
+		}),
+		AllowShrink.Handle(func(context.Context, None) (None, error) { return None{}, p.AllowShrink() }),
 	}
 }
 
-// Sessions lists the clients of the mail frontends, of one user if it is not empty.
-func (c *Client) Sessions(ctx context.Context, user string) (a SessionList, err error) {
-	return a, c.do(ctx, http.MethodGet, c.scoped("/v1/sessions", url.Values{"user": {user}}), nil, &a)
-}
-
-// Kick ends a session. by is the operator, for the log and the events.
-func (c *Client) Kick(ctx context.Context, id, reason, by string) (a KickAnswer, err error) {
-	return a, c.do(ctx, http.MethodDelete, "/v1/sessions/"+url.PathEscape(id)+"?"+url.Values{"reason": {reason}, "by": {by}}.Encode(), nil, &a)
-}
-
-// Backends lists the servers of the map and how the frontends reach them.
-func (c *Client) Backends(ctx context.Context) (a BackendList, err error) {
-	return a, c.do(ctx, http.MethodGet, c.scoped("/v1/backends", url.Values{}), nil, &a)
-}
+// The endpoints of package sessions.
+var (
+	ListSessions = Endpoint[None, SessionList]{Method: "GET", Path: "/v1/sessions", Access: AccessRead,
+		Summary: "List the client sessions of the frontends, at most 10,000 per node. `truncated` names the nodes at that limit.",
+		Query:   []Param{{Name: "user", Summary: "only this user's sessions"}, AllParam}}
+	KickSession = Endpoint[None, KickAnswer]{Method: "DELETE", Path: "/v1/sessions/{id}", Event: "disconnected", Access: AccessAdmin,
+		Summary: "Disconnect a client session.",
+		Query:   []Param{{Name: "reason", Summary: "text that the client receives"}, {Name: "by", Summary: "the operator, for the log and the events"}}}
+)
 
 type routineKey struct{}
 
 // Routine reports whether a query for the backends is one of a series, and should therefore cost them little.
 func Routine(ctx context.Context) bool { return ctx.Value(routineKey{}) == true }
-
-// PollBackends is PingBackends for repeated queries.
-func (c *Client) PollBackends(ctx context.Context) (BackendList, error) {
-	return Call[BackendList](ctx, c, http.MethodGet, c.scoped("/v1/backends", url.Values{"ping": {""}, "routine": {""}}), nil)
-}
-
-// PingBackends is Backends after the frontends have connected to each backend.
-func (c *Client) PingBackends(ctx context.Context) (BackendList, error) {
-	return Call[BackendList](ctx, c, http.MethodGet, c.scoped("/v1/backends", url.Values{"ping": {""}}), nil)
-}
-
-// AllowShrink tells the node's MUPDATE server that a much smaller map is no accident.
-func (c *Client) AllowShrink(ctx context.Context) error {
-	return c.do(ctx, http.MethodPost, "/v1/mupdate/allow-shrink", nil, nil)
-}

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// PathNearQuota returns a NearQuota.
-const PathNearQuota = "/v1/quota/near"
+// ListNearQuota is served by package nearquota.
+var ListNearQuota = Endpoint[None, NearQuota]{Method: "GET", Path: "/v1/quota/near", Access: AccessRead,
+	Summary: "List the [users near their quota](console.md#users-near-their-quota). Repeat it while a backend is `running`."}
 
 // NearQuotaPercent is the usage from which a quota counts as nearly full.
 const NearQuotaPercent = 90

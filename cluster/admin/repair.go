@@ -94,12 +94,7 @@ func (h handler) detail(ctx context.Context, r *http.Request, _ None) (Detail, e
 	return h.node.Detail(r.PathValue("name")), nil
 }
 
-// Repair plans or makes a repair of one record.
-func (c *Client) Repair(ctx context.Context, req RepairRequest) (p RepairPlan, err error) {
-	return p, c.do(ctx, http.MethodPost, "/v1/repair", req, &p)
-}
-
-// Detail returns all that is known about a name, also an absent one; consistent asks for a barrier first.
-func (c *Client) Detail(ctx context.Context, name string, consistent bool) (d Detail, err error) {
-	return d, c.do(ctx, http.MethodGet, namePath("/v1/details/", name, consistent), nil, &d)
+// Repair calls RepairRecord, for code that works on a Client and on a node alike.
+func (c *Client) Repair(ctx context.Context, req RepairRequest) (RepairPlan, error) {
+	return RepairRecord.Call(ctx, c, req)
 }

@@ -3,12 +3,13 @@ package admin
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"slices"
 	"time"
 )
 
-const pathRoleChanges = "/v1/backends/replicas/history"
+// ListRoleChanges is the endpoint of RoleChangeRoutes.
+var ListRoleChanges = Endpoint[None, []RoleChange]{Method: "GET", Path: "/v1/backends/replicas/history", Access: AccessRead,
+	Summary: "List the switchovers, failovers and returns of the last 30 days, newest first."}
 
 // RoleChange is a switchover, a failover or a return, whatever its result.
 type RoleChange struct {
@@ -29,8 +30,7 @@ func (c RoleChange) Open() bool { return c.State == "waiting" || c.State == "run
 
 // RoleChangeRoutes lists the jobs of several services together.
 func RoleChangeRoutes(sources ...func() []RoleChange) []Route {
-	route := Route{Method: "GET", Path: pathRoleChanges, Access: AccessRead, Summary: "List the switchovers, failovers and returns of the last 30 days, newest first."}
-	return []Route{JSON(route, func(context.Context, *http.Request, None) ([]RoleChange, error) {
+	return []Route{ListRoleChanges.Handle(func(context.Context, None) ([]RoleChange, error) {
 		list := []RoleChange{}
 		for _, source := range sources {
 			list = append(list, source()...)
@@ -38,9 +38,4 @@ func RoleChangeRoutes(sources ...func() []RoleChange) []Route {
 		slices.SortFunc(list, func(a, b RoleChange) int { return cmp.Compare(b.Job, a.Job) })
 		return list, nil
 	})}
-}
-
-// RoleChanges lists the recent switchovers, failovers and returns, newest first.
-func (c *Client) RoleChanges(ctx context.Context) ([]RoleChange, error) {
-	return Call[[]RoleChange](ctx, c, http.MethodGet, pathRoleChanges, nil)
 }

@@ -1,11 +1,12 @@
 package admin
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"reflect"
+	"slices"
+	"strconv"
 	"time"
 )
 
@@ -28,19 +29,19 @@ func (a Access) String() string {
 	return [...]string{AccessPublic: "public", AccessGuest: "guest", AccessLocal: "local", AccessRead: "read", AccessHelpDesk: "helpdesk", AccessAdmin: "admin"}[a]
 }
 
-// Route is one row of the admin API's table. JSON and Raw attach its handler.
+// Route is one row of the admin API's table. Endpoint.Handle returns one.
 type Route struct {
 	Method  string
 	Path    string // a pattern of http.ServeMux
 	Access  Access // the lowest level that may call it
-	Summary string // one sentence for docs/reference/admin-api.md
+	Summary string // one sentence for admin-api.md and openapi.json in docs/reference
 	Query   []Param
 	// Timeout bounds a JSON route; the default is 30 s. With a longer one the client receives "102 Processing"
-	// while it waits. Raw routes set their own deadlines.
+	// while it waits. With HandleRaw the handler sets its own deadlines.
 	Timeout time.Duration
 	// MaxBody bounds the request of a JSON route, in bytes; the default is 1 MiB.
 	MaxBody int64
-	// Request and Response describe the bodies. JSON fills in those that are left empty.
+	// Request and Response describe what the bodies' types do not say.
 	Request, Response Body
 
 	// Every request that is not a GET goes into the audit log, unless it asks only for a plan or the route is ReadOnly.
@@ -54,78 +55,57 @@ type Route struct {
 	// Subject is put before the name that the request gives, if it gives one: "join token".
 	Subject string
 
-	serve http.HandlerFunc
-	json  bool
+	serve  http.HandlerFunc
+	json   bool
+	values url.Values // that a client sends
 }
 
 // Param is a query parameter.
-type Param struct{ Name, Summary string }
+type Param struct {
+	Name, Summary string
+	Repeated      bool
+	// Switch marks one that needs no value. Handlers only test whether it is present.
+	Switch bool
+}
 
-// Body describes a request or response: a JSON type, a format in words, or both.
+func (route Route) takes(param string) bool {
+	return slices.ContainsFunc(route.Query, func(p Param) bool { return p.Name == param })
+}
+
+// withoutOffSwitches keeps a client's apply=false from applying.
+func (route Route) withoutOffSwitches(r *http.Request) *http.Request {
+	for _, p := range route.Query {
+		query := r.URL.Query()
+		on, err := strconv.ParseBool(query.Get(p.Name))
+		if p.Switch && err == nil && !on {
+			query.Del(p.Name)
+			r = r.Clone(r.Context())
+			r.URL.RawQuery = query.Encode()
+		}
+	}
+	return r
+}
+
+// Body describes a request or response.
 type Body struct {
-	Type   reflect.Type
-	Format string
-}
+	Format    string // in words
+	MediaType string // if it is not JSON
+	Statuses  []int  // other than 200, with which a response also has this body
 
-// BodyOf describes a body of JSON type T.
-func BodyOf[T any](format string) Body { return Body{reflect.TypeFor[T](), format} }
-
-// None is the request type of a route that reads no JSON, and the response type of one that responds with {}.
-type None struct{}
-
-// JSON attaches a handler that receives the decoded request and returns the response. An *Error sets the HTTP status.
-func JSON[In, Out any](route Route, f func(ctx context.Context, r *http.Request, in In) (Out, error)) Route {
-	none := reflect.TypeFor[None]()
-	decode := reflect.TypeFor[In]() != none
-	if decode {
-		route.Request.Type = reflect.TypeFor[In]()
-	}
-	if reflect.TypeFor[Out]() != none {
-		route.Response.Type = reflect.TypeFor[Out]()
-	}
-	route.Timeout, route.json = cmp.Or(route.Timeout, requestLimit), true
-	route.serve = func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), route.Timeout)
-		defer cancel()
-		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(route.MaxBody, maxRequest))
-		var in In
-		if decode {
-			if err := read(r, &in); err != nil {
-				writeError(w, err)
-				return
-			}
-		}
-		trailOf(ctx).begin(ctx, reflect.ValueOf(in))
-		out, err := f(ctx, r, in)
-		trailOf(ctx).finish(reflect.ValueOf(out), err)
-		if err != nil {
-			writeError(w, err)
-			return
-		}
-		writeJSON(w, http.StatusOK, out)
-	}
-	if route.Timeout > requestLimit {
-		route.serve = patient(workEvery, route.serve)
-	}
-	return route
-}
-
-// Raw attaches a handler that writes its own response.
-func Raw(route Route, h http.HandlerFunc) Route {
-	route.serve = h
-	return route
+	of reflect.Type
 }
 
 // Guarded returns a route that responds with status 503 while check fails.
 func (route Route) Guarded(check func() error) Route {
 	serve := route.serve
-	return Raw(route, func(w http.ResponseWriter, r *http.Request) {
+	route.serve = func(w http.ResponseWriter, r *http.Request) {
 		if err := check(); err != nil {
 			writeError(w, &Error{Code: http.StatusServiceUnavailable, Message: err.Error()})
 			return
 		}
 		serve(w, r)
-	})
+	}
+	return route
 }
 
 // NewHandler serves a table of routes to the Caller in each request's context; without one it serves nothing.
@@ -151,7 +131,9 @@ func NewAuditedHandler(routes []Route, auditor Auditor) http.Handler {
 				refuse(w, r, &Error{Code: http.StatusForbidden, Message: fmt.Sprintf("%s needs %s access", pattern, route.Access)})
 				return
 			}
-			if r = withOperator(r); auditor != nil && route.audited() {
+
+			r = withOperator(route.withoutOffSwitches(r))
+			if auditor != nil && route.audited() {
 				serveAudited(auditor, route, w, r)
 				return
 			}
@@ -171,11 +153,4 @@ func refuse(w http.ResponseWriter, r *http.Request, e *Error) {
 		return
 	}
 	writeError(w, e)
-}
-
-// Call sends a request to a route and decodes the response. It is the client side of routes that other packages
-// define; in is nil for a request without a body.
-func Call[Out any](ctx context.Context, c *Client, method, path string, in any) (out Out, err error) {
-	err = c.do(ctx, method, path, in, &out)
-	return out, err
 }

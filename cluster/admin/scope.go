@@ -3,11 +3,10 @@ package admin
 import (
 	"context"
 	"net/http"
-	"net/url"
 )
 
 // AllParam is the parameter of the lists that a frontend limits to itself by default. Programs add up those lists.
-var AllParam = Param{"all", "a frontend includes the other nodes, as a coordinator always does"}
+var AllParam = Param{Name: "all", Switch: true, Summary: "a frontend includes the other nodes, as a coordinator always does"}
 
 type ownOnlyKey struct{}
 
@@ -24,15 +23,4 @@ func (c *Client) AllNodes() *Client {
 	all := *c
 	all.allNodes = true
 	return &all
-}
-
-// scoped returns a path with its query and the client's scope.
-func (c *Client) scoped(path string, query url.Values) string {
-	if c.allNodes {
-		query.Set(AllParam.Name, "")
-	}
-	if len(query) == 0 {
-		return path
-	}
-	return path + "?" + query.Encode()
 }

@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"context"
-	"net/http"
 	"net/url"
 	"strconv"
 )
@@ -34,8 +32,17 @@ type SearchHit struct {
 	Conflict bool    `json:"conflict,omitempty"`
 }
 
-// Search finds users and shared folders in the node's map.
-func (c *Client) Search(ctx context.Context, q SearchQuery) (SearchResult, error) {
-	v := url.Values{"q": {q.Text}, "server": {q.Server}, "state": {q.State}, "offset": {strconv.Itoa(q.Offset)}}
-	return Call[SearchResult](ctx, c, http.MethodGet, "/v1/search?"+v.Encode(), nil)
+// Values returns the parameters of Search.
+func (q SearchQuery) Values() url.Values {
+	return url.Values{"q": {q.Text}, "server": {q.Server}, "state": {q.State}, "offset": {strconv.Itoa(q.Offset)}}
 }
+
+// Search is served by package search.
+var Search = Endpoint[None, SearchResult]{Method: "GET", Path: "/v1/search", Access: AccessRead,
+	Summary: "Find users and shared folders by a part of their name or by a mail address, 50 at a time.",
+	Query: []Param{
+		{Name: "q", Summary: "the text to find, in any case"},
+		{Name: "server", Summary: "only at this backend"},
+		{Name: "state", Summary: "`reserved`, `conflict` or `missing`: all mailboxes in that state, including users' folders"},
+		{Name: "offset", Summary: "hits to skip, at most 10000"},
+	}}

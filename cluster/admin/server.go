@@ -64,6 +64,10 @@ const (
 	restoreLimit = time.Hour
 	maxBackup    = 4 << 30
 	healthHeader = "Murder-Health"
+
+	mediaJSON   = "application/json"
+	mediaLines  = "application/x-ndjson"
+	mediaBinary = "application/octet-stream"
 )
 
 // Handler serves the routes of a node with admin access for every client. The listener must restrict who connects.
@@ -101,14 +105,14 @@ type startedWriter struct {
 func (w *startedWriter) Write(p []byte) (int, error) {
 	if !w.started {
 		w.started = true
-		w.Header().Set("Content-Type", "application/octet-stream")
+		w.Header().Set("Content-Type", mediaBinary)
 	}
 	http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.stall))
 	return w.ResponseWriter.Write(p)
 }
 
 func writeJSON(w http.ResponseWriter, code int, v any) {
-	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Type", mediaJSON)
 	w.WriteHeader(code)
 	_ = safejson.NewEncoder(w).Encode(v) // the client has gone
 }

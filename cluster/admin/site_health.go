@@ -7,12 +7,8 @@ import (
 	"time"
 )
 
-const (
-	// pathSiteHealth is below /v1/, where RequireOwnHost protects what only local callers may read.
-	pathSiteHealth = "/v1/health"
-	// siteHealthAge limits how often unauthenticated callers can make the frontends probe every backend.
-	siteHealthAge = 5 * time.Second
-)
+// siteHealthAge limits how often unauthenticated callers can make the frontends probe every backend.
+const siteHealthAge = 5 * time.Second
 
 // The states of a SiteHealth.
 const (
@@ -37,10 +33,10 @@ type SiteHealth struct {
 	Mailboxes        int `json:"mailboxes"`
 }
 
-// SiteHealth returns the verdict on the whole site.
-func (c *Client) SiteHealth(ctx context.Context) (SiteHealth, error) {
-	return Call[SiteHealth](ctx, c, http.MethodGet, pathSiteHealth, nil)
-}
+// GetSiteHealth is below /v1/, where RequireOwnHost protects what only local callers may read.
+var GetSiteHealth = Endpoint[None, SiteHealth]{Method: "GET", Path: "/v1/health", Access: AccessPublic,
+	Summary:  "Return doctor's verdict, cached for 5 seconds. With public access, findings have no text, and name only nodes and backends.",
+	Response: Body{Format: "with status 200, or 503 if critical", Statuses: []int{http.StatusServiceUnavailable}}}
 
 // Site is what a SiteHealth is derived from.
 type Site interface {
@@ -52,9 +48,7 @@ type Site interface {
 // SiteHealthRoutes serves a site's SiteHealth.
 func SiteHealthRoutes(site Site) []Route {
 	cache := &siteHealthCache{site: site, lock: make(chan struct{}, 1)}
-	return []Route{Raw(Route{Method: "GET", Path: pathSiteHealth, Access: AccessPublic,
-		Summary:  "Return doctor's verdict, cached for 5 seconds. With public access, findings have no text, and name only nodes and backends.",
-		Response: BodyOf[SiteHealth]("with status 200, or 503 if critical")}, cache.serve)}
+	return []Route{GetSiteHealth.HandleRaw(cache.serve)}
 }
 
 type siteHealthCache struct {

@@ -56,7 +56,7 @@ type stream struct {
 }
 
 func newStream(w http.ResponseWriter) *stream {
-	w.Header().Set("Content-Type", "application/x-ndjson")
+	w.Header().Set("Content-Type", mediaLines)
 	s := &stream{w: w, ctrl: http.NewResponseController(w)}
 	s.enc = safejson.NewEncoder(&s.buf)
 	return s
@@ -183,20 +183,20 @@ func (h handler) watch(w http.ResponseWriter, r *http.Request) {
 // f takes more than a minute. Limit and After of the query do not count.
 func (c *Client) EachMailbox(ctx context.Context, q MailboxQuery, f func(Mailbox) error) error {
 	q.Limit, q.After = 0, ""
-	return lines(ctx, c, "/v1/list?"+q.values().Encode(), f)
+	return lines(ctx, c, streamMailboxes.WithQuery(q.Values()), f)
 }
 
 // Watch calls f for every line of a watch until ctx ends or the node does.
 func (c *Client) Watch(ctx context.Context, q WatchQuery, f func(MailboxChange) error) error {
-	path := "/v1/changes?" + MailboxQuery{Pattern: q.Pattern}.values().Encode()
+	changes := streamChanges.With("pattern", q.Pattern)
 	if q.From > 0 {
-		path += "&from=" + strconv.FormatUint(q.From, 10)
+		changes = changes.With("from", strconv.FormatUint(q.From, 10))
 	}
-	return lines(ctx, c, path, f)
+	return lines(ctx, c, changes, f)
 }
 
-func lines[T any](ctx context.Context, c *Client, path string, f func(T) error) error {
-	resp, err := c.send(ctx, http.MethodGet, path, nil)
+func lines[T any](ctx context.Context, c *Client, e Endpoint[None, T], f func(T) error) error {
+	resp, err := c.send(ctx, Route(e), nil)
 	if err != nil {
 		return err
 	}

@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"context"
-	"net/http"
 	"net/url"
 	"strconv"
 	"time"
@@ -90,8 +88,8 @@ type SieveAction struct {
 	Copy    bool   `json:"copy,omitempty"`   // it does not cancel the delivery to the inbox
 }
 
-// Trace searches the recent deliveries of all frontends.
-func (c *Client) Trace(ctx context.Context, q TraceQuery) (Trace, error) {
+// Values returns the parameters of TraceMail.
+func (q TraceQuery) Values() url.Values {
 	v := url.Values{"any": {q.Any}, "message_id": {q.MessageID}, "queue_id": {q.QueueID}, "from": {q.From}, "to": {q.To}}
 	if !q.Since.IsZero() {
 		v.Set("since", q.Since.Format(time.RFC3339Nano))
@@ -105,10 +103,28 @@ func (c *Client) Trace(ctx context.Context, q TraceQuery) (Trace, error) {
 	if q.Limit != 0 {
 		v.Set("limit", strconv.Itoa(q.Limit))
 	}
-	return Call[Trace](ctx, c, http.MethodGet, "/v1/trace?"+v.Encode(), nil)
+	return v
 }
 
-// Locate searches a user's folders for a message. Only a coordinator does this, and the request is audited.
-func (c *Client) Locate(ctx context.Context, req LocateRequest) (Located, error) {
-	return Call[Located](ctx, c, http.MethodPost, "/v1/trace/locate", req)
-}
+// LocateLimit is the timeout of LocateMessage.
+const LocateLimit = 2 * time.Minute
+
+// The trace endpoints of package userstatus.
+var (
+	TraceMail = Endpoint[None, Trace]{Method: "GET", Path: "/v1/trace", Access: AccessRead, Timeout: time.Minute,
+		Summary: "Search the recent deliveries and refusals of all frontends. All parameters that are given must match.",
+		Query: []Param{
+			{Name: "any", Summary: "a Message-ID, queue ID, sender or recipient"},
+			{Name: "message_id", Summary: "with or without angle brackets"},
+			{Name: "queue_id", Summary: "the MTA's"},
+			{Name: "from", Summary: "an envelope sender, or @DOMAIN"},
+			{Name: "to", Summary: "an address, a user name, or @DOMAIN"},
+			{Name: "unprotected", Summary: "a backend: its mail that was acknowledged with one copy since the pair was last protected"},
+			{Name: "since", Summary: "an RFC 3339 time"},
+			{Name: "until", Summary: "an RFC 3339 time"},
+			{Name: "limit", Summary: "100 by default, at most 250"},
+		}}
+	LocateMessage = Endpoint[LocateRequest, Located]{Method: "POST", Path: "/v1/trace/locate", Access: AccessAdmin, Timeout: LocateLimit,
+		Summary: "Search a user's folders for a Message-ID, without changing a flag. Only a coordinator does this.",
+		Subject: "mail of", Event: "searched"}
+)

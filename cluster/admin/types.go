@@ -136,24 +136,25 @@ type NodeStatus struct {
 	State      string `json:"state"`            // of the registry: joining, active, draining
 	Gossip     string `json:"gossip,omitempty"` // alive, gone: what gossip believes, a hint
 	// Error says why the node did not answer; what follows is then unknown.
-	Error        string `json:"error,omitempty"`
-	Raft         string `json:"raft,omitempty"` // leader, follower, candidate, shutdown
-	Leader       string `json:"leader,omitempty"`
-	Term         uint64 `json:"term,omitempty"`
-	LastIndex    uint64 `json:"last_index,omitempty"`
-	CommitIndex  uint64 `json:"commit_index,omitempty"`
-	AppliedIndex uint64 `json:"applied_index,omitempty"` // by the copy of the map
-	Lag          uint64 `json:"lag"`                     // entries behind the furthest copy
-	Digest       string `json:"digest,omitempty"`        // of the copy at AppliedIndex
-	Diverged     bool   `json:"diverged,omitempty"`      // a majority of the voters has another copy
-	Disputed     bool   `json:"disputed,omitempty"`      // the leader has another copy, and no majority says who is right
-	Mailboxes    int    `json:"mailboxes"`
-	Synced       bool   `json:"synced"`
-	Draining     bool   `json:"draining,omitempty"`
-	Serving      bool   `json:"serving,omitempty"` // takes clients, or has some that are not done yet
-	Version      string `json:"version,omitempty"` // of the program
-	MinCluster   uint32 `json:"min_cluster,omitempty"`
-	MaxCluster   uint32 `json:"max_cluster,omitempty"`
+	Error        string    `json:"error,omitempty"`
+	ErrorCode    ErrorCode `json:"error_code,omitempty"`
+	Raft         string    `json:"raft,omitempty"` // leader, follower, candidate, shutdown
+	Leader       string    `json:"leader,omitempty"`
+	Term         uint64    `json:"term,omitempty"`
+	LastIndex    uint64    `json:"last_index,omitempty"`
+	CommitIndex  uint64    `json:"commit_index,omitempty"`
+	AppliedIndex uint64    `json:"applied_index,omitempty"` // by the copy of the map
+	Lag          uint64    `json:"lag"`                     // entries behind the furthest copy
+	Digest       string    `json:"digest,omitempty"`        // of the copy at AppliedIndex
+	Diverged     bool      `json:"diverged,omitempty"`      // a majority of the voters has another copy
+	Disputed     bool      `json:"disputed,omitempty"`      // the leader has another copy, and no majority says who is right
+	Mailboxes    int       `json:"mailboxes"`
+	Synced       bool      `json:"synced"`
+	Draining     bool      `json:"draining,omitempty"`
+	Serving      bool      `json:"serving,omitempty"` // takes clients, or has some that are not done yet
+	Version      string    `json:"version,omitempty"` // of the program
+	MinCluster   uint32    `json:"min_cluster,omitempty"`
+	MaxCluster   uint32    `json:"max_cluster,omitempty"`
 	// StalledSeconds is how long the map has been behind the leader's without advancing. StalledPeers is what the leader
 	// knows about that for other nodes.
 	StalledSeconds int64            `json:"stalled_seconds,omitempty"`

@@ -1,10 +1,5 @@
 package admin
 
-import (
-	"context"
-	"net/http"
-)
-
 // UserQuestion asks what a login would find.
 type UserQuestion struct {
 	User     string `json:"user"`
@@ -44,14 +39,4 @@ type SourceAnswer struct {
 type ForgetRequest struct {
 	User     string `json:"user"`
 	AllNodes bool   `json:"all_nodes"`
-}
-
-// TryUser asks all sources of users about one.
-func (c *Client) TryUser(ctx context.Context, q UserQuestion) (t UserTrial, err error) {
-	return t, c.do(ctx, http.MethodPost, "/v1/users/test", q, &t)
-}
-
-// ForgetUser makes the next login of a user ask his source; "" is all users.
-func (c *Client) ForgetUser(ctx context.Context, user string, allNodes bool) error {
-	return c.do(ctx, http.MethodPost, "/v1/users/forget", ForgetRequest{user, allNodes}, nil)
 }

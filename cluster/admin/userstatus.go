@@ -1,11 +1,6 @@
 package admin
 
-import (
-	"context"
-	"net/http"
-	"net/url"
-	"time"
-)
+import "time"
 
 // UserStatus says whether mail works for one user right now, and if not, why.
 type UserStatus struct {
@@ -108,7 +103,7 @@ type Login struct {
 	Name      string    `json:"name,omitempty"`   // that the client gave, if it is not the user's
 }
 
-// UserStatus checks one user. name is a login name or a mail address.
-func (c *Client) UserStatus(ctx context.Context, name string) (UserStatus, error) {
-	return Call[UserStatus](ctx, c, http.MethodGet, "/v1/users/status?"+url.Values{"user": {name}}.Encode(), nil)
-}
+// GetUserStatus is served by package userstatus.
+var GetUserStatus = Endpoint[None, UserStatus]{Method: "GET", Path: "/v1/users/status", Access: AccessRead,
+	Summary: "Check whether a user can log in, receive mail, edit filters and change folders, and list recent deliveries and logins.",
+	Query:   []Param{{Name: "user", Summary: "a login name or a mail address"}}}

@@ -20,8 +20,9 @@ import (
 // A new backend is pending, and gets no new users, until it has logged in to MUPDATE and every frontend that responds
 // has logged in to it over IMAP and LMTP.
 
+var callProbe = service.Method[probeQuery, []string]{Name: "backend-probe", Access: service.Coordinators, NotToAgents: true}
+
 const (
-	callProbe = "backend-probe"
 	// refusalPause outlasts the time for which the IMAP proxy avoids a backend that has refused its password.
 	refusalPause   = 6 * time.Second
 	admitFirstWait = time.Second
@@ -71,8 +72,8 @@ func (r *Registry) admitPending(ctx context.Context, _ *lead.Term) {
 // admit ends a backend's pending state if the frontends can use it with the settings of b.
 func (r *Registry) admit(ctx context.Context, b fsm.Backend) {
 	failed := func(failure string) bool { return failure != "" }
-	results, err := gatherProbes(ctx, r.host, callProbe, probeQuery{query: query{b.Name, b.Index}}, failed)
-	if err != nil || len(results) == 0 || slices.ContainsFunc(results, failed) {
+	results := gatherProbes(ctx, r.host, callProbe, probeQuery{query: query{b.Name, b.Index}}, failed)
+	if len(results) == 0 || slices.ContainsFunc(results, failed) {
 		return
 	}
 	b.Pending = false

@@ -15,11 +15,10 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callKnock = "backend-knock"
-	// How long a node waits for a greeting. The slow one allows for two dead name servers.
-	quickGreeting, slowGreeting = 500 * time.Millisecond, 11 * time.Second
-)
+var callKnock = service.Method[knockRequest, backend.Sign]{Name: "backend-knock", Access: service.Coordinators}
+
+// How long a node waits for a greeting. The slow one allows for two dead name servers.
+const quickGreeting, slowGreeting = 500 * time.Millisecond, 11 * time.Second
 
 // knockRequest has the coordinator's address of the server, for nodes that have no settings for backends.
 type knockRequest struct {
@@ -40,32 +39,26 @@ func (r *Registry) Alive(ctx context.Context, server mbox.Server, patient bool, 
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for n := range r.host.State().Nodes {
-		if slices.Contains(except, n.ID) {
-			continue
+	ask := func(n fsm.Node) service.Reply[backend.Sign] {
+		seen := r.askToKnock(ctx, n, req, quickGreeting)
+		if seen == backend.Accepts && patient {
+			seen = r.askToKnock(ctx, n, req, slowGreeting)
+			if seen != backend.Greets { // a host that has lost power meanwhile closes no connection
+				seen = r.askToKnock(ctx, n, req, quickGreeting)
+			}
 		}
-		wg.Go(func() {
-			seen := r.askToKnock(ctx, n, req, quickGreeting)
-			if seen == backend.Accepts && patient {
-				seen = r.askToKnock(ctx, n, req, slowGreeting)
-				if seen != backend.Greets { // a host that has lost power meanwhile closes no connection
-					seen = r.askToKnock(ctx, n, req, quickGreeting)
-				}
-			}
-
-			mu.Lock()
-			defer mu.Unlock()
-			if seen > sign {
-				sign, node = seen, n.ID
-			}
-			if seen == backend.Greets {
-				cancel()
-			}
-		})
+		return service.Reply[backend.Sign]{Node: n, Out: seen}
 	}
-	wg.Wait()
+
+	nodes := service.Nodes(r.host.State(), func(n fsm.Node) bool { return !slices.Contains(except, n.ID) })
+	for seen := range service.Parallel(nodes, ask) {
+		if seen.Out > sign {
+			sign, node = seen.Out, seen.Node.ID
+		}
+		if seen.Out == backend.Greets {
+			break
+		}
+	}
 	return sign, node
 }
 
@@ -90,7 +83,7 @@ func (r *Registry) askToKnock(ctx context.Context, n fsm.Node, req knockRequest,
 	defer cancel()
 
 	req.Wait = wait
-	_ = r.host.Call(limited, n.ID, n.Address, callKnock, req, &sign) // a node that fails has seen no sign
+	sign, _ = callKnock.Call(limited, r.host, n, req) // a node that fails has seen no sign
 	return sign
 }
 

@@ -71,11 +71,11 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 	h.Register(service.Service{
 		Name: "backends",
 		Calls: []service.Call{
-			service.Handle(callKnock, service.Coordinators, r.knock),
-			service.Handle(callLeavePlan, service.AnyMember, r.serveLeavePlan),
-			service.Handle(callDescribe, service.Relayed, r.describe),
-			service.Handle(callProbe, service.Coordinators, r.probe).NotToAgents(),
-			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator).NotToAgents(),
+			callKnock.Handle(r.knock),
+			callLeavePlan.Handle(r.serveLeavePlan),
+			callDescribe.Handle(r.describe),
+			callProbe.Handle(r.probe),
+			callCertificate.Handle(r.fetchForCoordinator),
 		},
 		Lead:     r.admitPending,
 		Run:      r.announceConfigured,

@@ -17,8 +17,9 @@ import (
 	"murder/internal/mbox"
 )
 
+var callCertificate = service.Method[probeQuery, []presented]{Name: "backend-certificate", Access: service.Coordinators, NotToAgents: true}
+
 const (
-	callCertificate  = "backend-certificate"
 	maxCertificates  = 8  // for one backend
 	shortFingerprint = 11 // characters: the first four bytes
 )
@@ -81,10 +82,7 @@ func (r *Registry) certificate(ctx context.Context, typed string) (cert admin.Ba
 	if err != nil {
 		return cert, err
 	}
-	seen, err := gatherProbes(ctx, r.host, callCertificate, probeQuery{query: query{b.Name, v.Index()}}, func(p presented) bool { return p.Error != "" })
-	if err != nil {
-		return cert, err
-	}
+	seen := gatherProbes(ctx, r.host, callCertificate, probeQuery{query: query{b.Name, v.Index()}}, func(p presented) bool { return p.Error != "" })
 	if len(seen) == 0 {
 		seen = append(seen, r.fetch(ctx, b.Name))
 	}

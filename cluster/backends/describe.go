@@ -2,7 +2,6 @@ package backends
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,7 +17,7 @@ import (
 	"murder/internal/mbox"
 )
 
-const callDescribe = "backend-describe"
+var callDescribe = service.Method[query, []description]{Name: "backend-describe", Access: service.Relayed}
 
 // query asks a node about a backend, or about all that it knows, once it has applied a log index.
 type query struct {
@@ -50,33 +49,27 @@ func (d description) value(key string) string {
 }
 
 // describeAll returns every node's view. The nodes that respond have applied all that this one has.
-func (r *Registry) describeAll(ctx context.Context, server mbox.Server) (all []description, missing map[string]string, err error) {
-	v := r.host.State()
-	replies, err := r.host.AskAll(ctx, callDescribe, query{server, v.Index()})
+func (r *Registry) describeAll(ctx context.Context, server mbox.Server) (all []description, missing map[string]string) {
 	missing = map[string]string{}
-	for _, reply := range replies {
-		node, _ := v.Node(reply.Node)
-		list, err := readDescriptions(reply, node.Role)
+	for _, reply := range callDescribe.AskAll(ctx, r.host, query{server, r.host.State().Index()}) {
+		list, err := readDescriptions(reply)
 		if err != nil {
-			missing[reply.Node] = err.Error()
+			missing[reply.Node.ID] = err.Error()
 		}
 		all = append(all, list...)
 	}
-	return all, missing, err
+	return all, missing
 }
 
 // readDescriptions checks a node's response, because a frontend's values become lines in Cyrus's files.
-func readDescriptions(reply service.Reply, role fsm.Role) (list []description, err error) {
-	if reply.Err != nil || len(reply.Body) == 0 {
+func readDescriptions(reply service.Reply[[]description]) ([]description, error) {
+	if reply.Err != nil {
 		return nil, reply.Err
 	}
-	if err := json.Unmarshal(reply.Body, &list); err != nil {
-		return nil, err
-	}
 
-	for i := range list {
-		d := &list[i]
-		d.Node, d.Frontend = reply.Node, d.Frontend && role != fsm.RoleAgent
+	for i := range reply.Out {
+		d := &reply.Out[i]
+		d.Node, d.Frontend = reply.Node.ID, d.Frontend && reply.Node.Role != fsm.RoleAgent
 		if !d.Frontend {
 			continue
 		}
@@ -86,7 +79,7 @@ func readDescriptions(reply service.Reply, role fsm.Role) (list []description, e
 			return nil, fmt.Errorf("its settings for %.80q are invalid: %w", d.Server, err)
 		}
 	}
-	return list, nil
+	return reply.Out, nil
 }
 
 func (r *Registry) describe(ctx context.Context, _ identity.Member, q query) (list []description, err error) {

@@ -1,7 +1,6 @@
 package backends
 
 import (
-	"encoding/json"
 	"testing"
 
 	"murder/cluster/service"
@@ -11,8 +10,8 @@ import (
 func TestLearnersAddNoLinesToCyrusFiles(t *testing.T) {
 	read := func(role fsm.Role, authname string) ([]description, error) {
 		settings := describeSettings(&Settings{}, fsm.New().View(), "be1")
-		body, _ := json.Marshal([]description{{Node: "other", Frontend: true, Authname: authname, Settings: settings}})
-		return readDescriptions(service.Reply{Node: "n1", Body: body}, role)
+		list := []description{{Node: "other", Frontend: true, Authname: authname, Settings: settings}}
+		return readDescriptions(service.Reply[[]description]{Node: fsm.Node{ID: "n1", Role: role}, Out: list})
 	}
 
 	for role, isFrontend := range map[fsm.Role]bool{fsm.RoleFrontend: true, fsm.RoleAgent: false} {

@@ -19,8 +19,9 @@ import (
 	"murder/internal/mbox"
 )
 
+var callDisks = service.Method[bool, hostcall.DiskState]{Name: "cyrus-disks", Access: service.Coordinators, Waiting: true}
+
 const (
-	callDisks = "cyrus-disks"
 	pollDisks = 3 * time.Second
 	// flushLimit also outlasts systemd's restart of sync-watch. After that, the host counts as one without the service.
 	flushLimit = time.Minute
@@ -49,7 +50,7 @@ type diskReport struct {
 func newDisks(h *service.Host) *Disks {
 	d := &Disks{host: h, polled: make(chan struct{}), reports: map[string]diskReport{}}
 	h.Register(service.Service{Name: "disks", Run: d.poll, Findings: d.findings,
-		Calls: []service.Call{service.Handle(callDisks, service.Coordinators, d.serve).Waiting()}})
+		Calls: []service.Call{callDisks.Handle(d.serve)}})
 	return d
 }
 
@@ -110,7 +111,8 @@ func (d *Disks) refresh(ctx context.Context, agent fsm.Node) {
 func (d *Disks) ask(ctx context.Context, agent fsm.Node, flush bool, limit time.Duration) (state hostcall.DiskState, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if err := d.host.Call(ctx, agent.ID, agent.Address, callDisks, flush, &state); err != nil {
+	state, err := callDisks.Call(ctx, d.host, agent, flush)
+	if err != nil {
 		return state, err
 	}
 

@@ -59,10 +59,7 @@ func (r *Registry) Enroll(ctx context.Context, change admin.BackendChange, passw
 // Expected returns the namespace, ports, TLS mode and login with which the frontends use a backend, if they all agree. host is
 // where one of them connects to, and adopted has their distinct Settings.Adopted.
 func (r *Registry) Expected(ctx context.Context, name mbox.Server) (want cyrusconf.Server, host string, adopted []map[string]string, err error) {
-	views, _, err := r.describeAll(ctx, name)
-	if err != nil {
-		return want, "", nil, err
-	}
+	views, _ := r.describeAll(ctx, name)
 	views = slices.DeleteFunc(views, func(d description) bool { return !d.Frontend })
 	if len(views) == 0 {
 		return want, "", nil, outcome.Refuse("no frontend responds, and a backend takes its namespace and ports from them: start a frontend first")

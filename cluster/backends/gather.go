@@ -2,12 +2,11 @@ package backends
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
-	"sync"
 	"time"
 
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/backend"
 )
 
@@ -27,28 +26,31 @@ func (q probeQuery) limit() time.Duration {
 	return probeTimeout
 }
 
-// gatherProbes is service.Gather for a probeQuery. Frontends that may have run out of time try again with enough for a slow backend.
-func gatherProbes[T any](ctx context.Context, h *service.Host, call string, q probeQuery, failed func(T) bool) ([]T, error) {
+// gatherProbes is service.Survey for a probeQuery. Frontends that may have run out of time try again with enough for a slow backend.
+func gatherProbes[T any](ctx context.Context, h *service.Host, call service.Method[probeQuery, []T], q probeQuery, failed func(T) bool) (all []T) {
 	began := time.Now()
-	replies, err := h.AskAll(ctx, call, q)
+	replies := call.AskAll(ctx, h, q)
 	q.Patient = time.Since(began) >= probeTimeout
+
+	results := make(map[string][]T) // a node that is down has none
+	var again []fsm.Node
+	for _, r := range replies {
+		results[r.Node.ID] = r.Out
+		if q.Patient && slices.ContainsFunc(r.Out, failed) {
+			again = append(again, r.Node)
+		}
+	}
 
 	ctx, cancel := context.WithTimeout(ctx, q.limit()+service.CallTimeout)
 	defer cancel()
-	results := make([][]T, len(replies))
-	var wg sync.WaitGroup
-	for i, reply := range replies {
-		_ = json.Unmarshal(reply.Body, &results[i]) // a node that is down has no result
-		node, _ := h.State().Node(reply.Node)
-		if q.Patient && slices.ContainsFunc(results[i], failed) {
-			wg.Go(func() {
-				var second []T
-				if err := h.Call(ctx, reply.Node, node.Address, call, q, &second); err == nil {
-					results[i] = second
-				}
-			})
+	for r := range call.Each(ctx, h, again, q) {
+		if r.Err == nil {
+			results[r.Node.ID] = r.Out
 		}
 	}
-	wg.Wait()
-	return slices.Concat(results...), err
+
+	for _, r := range replies {
+		all = append(all, results[r.Node.ID]...)
+	}
+	return all
 }

@@ -22,9 +22,9 @@ import (
 // Its records stay, so its mail is deferred. Then an operator on a coordinator removes them. By then the server neither
 // pushes nor accepts the cluster's logins, so nothing that happens to the map can reach its mailboxes.
 
-const (
-	callLeavePlan = "backend-leave-plan"
+var callLeavePlan = service.Method[string, admin.LeaveReport]{Name: "backend-leave-plan", Access: service.AnyMember}
 
+const (
 	copySearchLimit = 20 * time.Second // less than a call's limit
 	copySearchBatch = 200
 )
@@ -39,8 +39,7 @@ func (r *Registry) requestLeavePlan(ctx context.Context, server string) (report 
 	if _, err := r.host.Barrier(ctx); err != nil { // fails quickly without a leader
 		return report, err
 	}
-	err = r.host.CallLeader(ctx, callLeavePlan, server, &report)
-	return report, err
+	return callLeavePlan.Leader(ctx, r.host, server)
 }
 
 func (r *Registry) serveLeavePlan(ctx context.Context, _ identity.Member, server string) (admin.LeaveReport, error) {
@@ -136,11 +135,11 @@ func (r *Registry) checkStandalone(ctx context.Context, p leavePlan) error {
 	}
 
 	failed := func(failure string) bool { return failure != "" }
-	results, err := gatherProbes(ctx, r.host, callProbe, probeQuery{query: query{p.name, r.host.State().Index()}}, failed)
+	results := gatherProbes(ctx, r.host, callProbe, probeQuery{query: query{p.name, r.host.State().Index()}}, failed)
 	if slices.Contains(results, "") {
 		return outcome.Refuse("%s still accepts the frontends' login: %s", p.name, advice)
 	}
-	return err
+	return nil
 }
 
 // directory is the map as package brake needs it.

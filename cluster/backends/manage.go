@@ -92,7 +92,7 @@ func (r *Registry) find(ctx context.Context, typed string) (*fsm.View, fsm.Backe
 
 // filesNaming returns the nodes whose configuration files name a backend.
 func (r *Registry) filesNaming(ctx context.Context, name mbox.Server) (nodes []string) {
-	views, _, _ := r.describeAll(ctx, name) // a node that does not respond is left out
+	views, _ := r.describeAll(ctx, name) // a node that does not respond is left out
 	for _, d := range views {
 		if d.InFile {
 			nodes = append(nodes, d.Node)
@@ -103,7 +103,7 @@ func (r *Registry) filesNaming(ctx context.Context, name mbox.Server) (nodes []s
 
 // awaitNodes waits until all nodes have a change, and returns those that have not confirmed it.
 func (r *Registry) awaitNodes(ctx context.Context, name mbox.Server) map[string]string {
-	_, missing, _ := r.describeAll(ctx, name) // the change is committed either way
+	_, missing := r.describeAll(ctx, name) // the change is committed either way
 	return missing
 }
 
@@ -153,7 +153,7 @@ func (r *Registry) add(ctx context.Context, req admin.BackendAddition) (out admi
 			return err
 		}
 		if b.Login.Authname != "" {
-			return &admin.Error{Code: http.StatusConflict, Message: fmt.Sprintf("%s is registered already", name),
+			return &admin.Error{Code: http.StatusConflict, Cause: admin.CodeRegistered, Message: fmt.Sprintf("%s is registered already", name),
 				Hint: "murderctl backend set changes it, and murderctl backend rotate-password gives it a new password"}
 		}
 		if err := cmp.Or(checkName(name), applyChange(&b, req.BackendChange), changeZone(v, &b, req.Zone)); err != nil {
@@ -175,7 +175,7 @@ func (r *Registry) add(ctx context.Context, req admin.BackendAddition) (out admi
 	}
 	r.host.Log.Info("backend added", "backend", string(b.Name), "by", req.By)
 	out.Server, out.Authname = string(b.Name), b.Login.Authname
-	views, missing, _ := r.describeAll(ctx, b.Name) // the password must be returned either way
+	views, missing := r.describeAll(ctx, b.Name) // the password must be returned either way
 	out.Missing = missing
 	r.writeCyrusConf(&out, mupdateServer, views)
 	if r.host.State().Fenced(b.Name) {
@@ -197,11 +197,11 @@ func (r *Registry) change(ctx context.Context, req admin.BackendChange) (admin.B
 	if b, _ := v.Backend(b.Name); b.Pending && loggedIn(v, b) {
 		r.admit(ctx, b) // so that the response says whether the change has helped
 	}
-	views, missing, err := r.describeAll(ctx, b.Name)
+	views, missing := r.describeAll(ctx, b.Name)
 	c := v.Server(b.Name)
 	out := admin.Backend{Server: string(b.Name), Mailboxes: c.Active, Reserved: c.Reserved}
 	summarize(&out, r.host.State(), views)
-	return admin.BackendList{Backends: []admin.Backend{out}, Missing: missing}, err
+	return admin.BackendList{Backends: []admin.Backend{out}, Missing: missing}, nil
 }
 
 func applyChange(b *fsm.Backend, c admin.BackendChange) (err error) {

@@ -21,7 +21,7 @@ func (c *Console) acting(next http.HandlerFunc) http.HandlerFunc {
 }
 
 func (c *Console) endSession(w http.ResponseWriter, r *http.Request) {
-	if _, err := c.cfg.API.Kick(r.Context(), r.PostFormValue("id"), "", ""); err != nil {
+	if _, err := admin.KickSession.At(r.PostFormValue("id")).Do(r.Context(), c.cfg.API); err != nil {
 		c.refused(w, r, "The session was not disconnected.", err)
 		return
 	}
@@ -36,13 +36,21 @@ func (c *Console) endSession(w http.ResponseWriter, r *http.Request) {
 // nodeActions are reversible. Whatever decides about mail is left to murderctl.
 var nodeActions = map[string]struct {
 	verb, effect, command string
-	do                    func(api *admin.Client, ctx context.Context, node string) error
+	do                    func(ctx context.Context, api *admin.Client, node string) (admin.None, error)
 }{
 	"drain": {"Drain", "It stops accepting clients, disconnects its sessions, and keeps replicating. A voter gives up leadership, but keeps its vote.",
-		"murderctl node drain ", (*admin.Client).Drain},
-	"undrain": {"Undrain", "It accepts clients again.", "murderctl node undrain ", (*admin.Client).Undrain},
+		"murderctl node drain ", onNode(admin.DrainNode)},
+	"undrain": {"Undrain", "It accepts clients again.", "murderctl node undrain ", onNode(admin.UndrainNode)},
 	"transfer": {"Transfer leadership to", "Changes of the map wait for a moment. Sessions are not affected.",
-		"murderctl cluster transfer ", (*admin.Client).Transfer},
+		"murderctl cluster transfer ", func(ctx context.Context, api *admin.Client, node string) (admin.None, error) {
+			return admin.TransferLeader.Call(ctx, api, admin.TransferRequest{To: node})
+		}},
+}
+
+func onNode(e admin.Endpoint[admin.None, admin.None]) func(context.Context, *admin.Client, string) (admin.None, error) {
+	return func(ctx context.Context, api *admin.Client, node string) (admin.None, error) {
+		return e.At(node).Do(ctx, api)
+	}
 }
 
 type nodePage struct {
@@ -85,7 +93,7 @@ func (c *Console) nodeAction(w http.ResponseWriter, r *http.Request) {
 		c.message(w, r, http.StatusNotFound, "There is no such node or action.", "")
 		return
 	}
-	if err := action.do(c.cfg.API, r.Context(), r.PostFormValue("id")); err != nil {
+	if _, err := action.do(r.Context(), c.cfg.API, r.PostFormValue("id")); err != nil {
 		c.refused(w, r, "The action did not succeed.", err)
 		return
 	}

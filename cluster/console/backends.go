@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 )
 
 type backendView struct {
@@ -144,7 +144,7 @@ func (c *Console) backendList(w http.ResponseWriter, r *http.Request) {
 
 	var list admin.BackendList
 	var findings []admin.Finding
-	var pairs []failover.Status
+	var pairs []pairstatus.Status
 	var histories []admin.PairHistory
 	var err, findingsErr, pairsErr, historiesErr error
 	together(

@@ -1,17 +1,15 @@
 package console
 
 import (
-	"context"
 	"fmt"
 	"iter"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 )
 
 const (
@@ -58,15 +56,11 @@ type band struct {
 
 type period struct{ From, Length, State, Lag string }
 
-func (c *Console) fetchHistories(ctx context.Context) ([]admin.PairHistory, error) {
-	return admin.Call[[]admin.PairHistory](ctx, c.cfg.API, http.MethodGet, admin.PathPairHistory, nil)
-}
-
 // chartsOf draws each history, also without the pairs' statuses. An active pair without one gets an empty chart.
-func chartsOf(pairs []failover.Status, histories []admin.PairHistory) []chart {
+func chartsOf(pairs []pairstatus.Status, histories []admin.PairHistory) []chart {
 	charts := make(map[string]chart)
 	for _, s := range pairs {
-		if s.State == failover.StateActive && s.Replica != "" {
+		if s.State == pairstatus.StateActive && s.Replica != "" {
 			charts[s.Backend] = chart{Backend: s.Backend, Partner: s.Replica}
 		}
 	}

@@ -5,17 +5,17 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 )
 
 func siteWithHistory(t *testing.T, h admin.PairHistory) *site {
 	s := newSite(t, false)
 	h.Backend, h.Start = "be1", s.now
 	s.days = []admin.PairHistory{h}
-	s.pairs = []failover.Status{
-		{Backend: "be1", Replica: "be1r", State: failover.StateActive},
-		{Backend: "old", Replica: "be1", State: failover.StateReturned},
-		{Backend: "be2", Replica: "be2r", State: failover.StateActive},
+	s.pairs = []pairstatus.Status{
+		{Backend: "be1", Replica: "be1r", State: pairstatus.StateActive},
+		{Backend: "old", Replica: "be1", State: pairstatus.StateReturned},
+		{Backend: "be2", Replica: "be2r", State: pairstatus.StateActive},
 	}
 	return s
 }

@@ -5,7 +5,6 @@
 package console
 
 import (
-	"context"
 	"embed"
 	"log/slog"
 	"net/http"
@@ -13,6 +12,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/internal/auth"
 	"murder/internal/mbox"
 )
@@ -65,7 +65,7 @@ type Console struct {
 	recent   shared[admin.EventList]
 	sessions shared[admin.SessionList]
 	plans    shared[[]plan]
-	pairs    shared[[]failover.Status]
+	pairs    shared[[]pairstatus.Status]
 	lastDay  shared[[]admin.PairHistory]
 	quotas   shared[admin.NearQuota]
 }
@@ -73,13 +73,10 @@ type Console struct {
 // New returns a console.
 func New(cfg Config) *Console {
 	c := &Console{cfg: cfg}
-	c.status.fetch, c.findings.fetch, c.backends.fetch, c.plans.fetch = cfg.API.Status, cfg.API.Findings, cfg.API.PollBackends, c.fetchPlans
-	c.pairs.fetch, c.pinged.fetch = c.fetchPairs, cfg.API.PingBackends
-	c.lastDay.fetch, c.quotas.fetch = c.fetchHistories, c.fetchQuotas
-	c.recent.fetch = func(ctx context.Context) (admin.EventList, error) {
-		return cfg.API.Events(ctx, admin.EventQuery{Limit: 6})
-	}
-	c.sessions.fetch = func(ctx context.Context) (admin.SessionList, error) { return cfg.API.Sessions(ctx, "") }
+	c.status.fetch, c.findings.fetch, c.backends.fetch, c.plans.fetch = cfg.API.Status, fetcher(cfg.API, admin.ListFindings), fetcher(cfg.API, admin.PollBackends), c.fetchPlans
+	c.pairs.fetch, c.pinged.fetch = fetcher(cfg.API, failover.ListPairs), fetcher(cfg.API, admin.PingBackends)
+	c.lastDay.fetch, c.quotas.fetch = fetcher(cfg.API, admin.GetPairHistory), fetcher(cfg.API, admin.ListNearQuota)
+	c.recent.fetch, c.sessions.fetch = fetcher(cfg.API, admin.ListEvents.With("limit", "6")), fetcher(cfg.API, admin.ListSessions)
 
 	private := http.NewServeMux()
 	private.HandleFunc("GET /{$}", c.overview)

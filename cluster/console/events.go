@@ -25,7 +25,7 @@ func (c *Console) events(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), queryTimeout)
 	defer cancel()
 	q := admin.EventQuery{Kind: r.URL.Query().Get("kind"), Subject: strings.TrimSpace(r.URL.Query().Get("q")), Limit: eventsPerPage}
-	list, err := c.cfg.API.Events(ctx, q)
+	list, err := admin.ListEvents.WithQuery(q.Values()).Do(ctx, c.cfg.API)
 	if err != nil {
 		c.refused(w, r, "The events could not be listed.", err)
 		return

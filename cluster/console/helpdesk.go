@@ -52,20 +52,20 @@ func (c *Console) showResult(w http.ResponseWriter, p resultPage) {
 
 // lockOf returns nil if the user is not locked.
 func (c *Console) lockOf(ctx context.Context, user string) (*admin.UserLock, error) {
-	locks, err := admin.Call[[]admin.UserLock](ctx, c.cfg.API, http.MethodGet, admin.PathLocks, nil)
+	locks, err := admin.ListLocks.Do(ctx, c.cfg.API)
 	if i := slices.IndexFunc(locks, func(l admin.UserLock) bool { return l.User == user }); i >= 0 {
 		return &locks[i], nil
 	}
 	return nil, err
 }
 
-func (c *Console) changeLock(r *http.Request, path string) (admin.LockReport, error) {
+func (c *Console) changeLock(r *http.Request, e admin.Endpoint[admin.LockRequest, admin.LockReport]) (admin.LockReport, error) {
 	req := admin.LockRequest{User: r.PostFormValue("user"), Reason: r.PostFormValue("reason")}
-	return admin.Call[admin.LockReport](r.Context(), c.cfg.API, http.MethodPost, path, req)
+	return e.Call(r.Context(), c.cfg.API, req)
 }
 
 func (c *Console) lock(w http.ResponseWriter, r *http.Request) {
-	report, err := c.changeLock(r, admin.PathLock)
+	report, err := c.changeLock(r, admin.LockUser)
 	if err != nil {
 		c.refused(w, r, "Locking failed.", err)
 		return
@@ -82,7 +82,7 @@ func (c *Console) lock(w http.ResponseWriter, r *http.Request) {
 }
 
 func (c *Console) unlock(w http.ResponseWriter, r *http.Request) {
-	report, err := c.changeLock(r, admin.PathUnlock)
+	report, err := c.changeLock(r, admin.UnlockUser)
 	if err != nil {
 		c.refused(w, r, "Unlocking failed.", err)
 		return

@@ -37,7 +37,7 @@ func (p plan) Progress() string {
 
 // fetchPlans returns the plans that need an operator, then those that run, then the latest of the others.
 func (c *Console) fetchPlans(ctx context.Context) ([]plan, error) {
-	all, err := admin.Call[[]move.PlanStatus](ctx, c.cfg.API, http.MethodGet, "/v1/moves", nil)
+	all, err := move.ListPlans.Do(ctx, c.cfg.API)
 	var plans []plan
 	for _, p := range all {
 		plans = append(plans, plan{p})
@@ -110,7 +110,7 @@ func (c *Console) jobs(w http.ResponseWriter, r *http.Request) {
 		func() {
 			plans, plansErr = c.plans.get()
 			for _, summary := range plans[:min(len(plans), maxPlans)] {
-				status, err := admin.Call[move.PlanStatus](ctx, c.cfg.API, http.MethodGet, fmt.Sprintf("/v1/moves/%d?limit=%d", summary.ID, movesPerPlan), nil)
+				status, err := move.GetPlan.At(fmt.Sprint(summary.ID)).With("limit", fmt.Sprint(movesPerPlan)).Do(ctx, c.cfg.API)
 				if err != nil {
 					status, plansErr = summary.PlanStatus, err
 				}
@@ -119,7 +119,7 @@ func (c *Console) jobs(w http.ResponseWriter, r *http.Request) {
 		},
 		func() { p.Status, statusErr = c.status.get() },
 		func() { findings, findingsErr = c.findings.get() },
-		func() { p.Migration, migrationErr = c.cfg.API.Migration(ctx) },
+		func() { p.Migration, migrationErr = admin.GetMigration.Do(ctx, c.cfg.API) },
 		func() { changes, changesErr = c.fetchRoleChanges(ctx) },
 	)
 	p.failed("The moves", plansErr)

@@ -38,7 +38,7 @@ func (c *Console) search(w http.ResponseWriter, r *http.Request) {
 	v := r.URL.Query()
 	q := admin.SearchQuery{Text: strings.TrimSpace(v.Get("q")), Server: v.Get("server"), State: v.Get("state")}
 	q.Offset, _ = strconv.Atoi(v.Get("offset"))
-	found, err := c.cfg.API.Search(r.Context(), q)
+	found, err := admin.Search.WithQuery(q.Values()).Do(r.Context(), c.cfg.API)
 	if err != nil {
 		c.refused(w, r, "The search failed.", err)
 		return
@@ -130,13 +130,13 @@ func (r record) Argument() string { return cmp.Or(r.Spelling, r.Name) }
 
 func (c *Console) record(ctx context.Context, name string) (rec record, err error) {
 	rec.Name = name
-	if rec.Detail, err = c.cfg.API.Detail(ctx, name, false); err != nil {
+	if rec.Detail, err = admin.GetDetail.At(name).Do(ctx, c.cfg.API); err != nil {
 		return rec, err
 	}
 	if len(rec.Deleted) > 0 {
 		rec.Undelete = admin.Suggest("mailbox undelete", rec.Argument())
 	}
-	rec.History, err = c.cfg.API.History(ctx, name)
+	rec.History, err = admin.GetHistory.At(name).Do(ctx, c.cfg.API)
 	if slices.Reverse(rec.History); err != nil || rec.Mailbox == nil {
 		return rec, err
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 )
 
 type overviewPage struct {
@@ -54,7 +54,7 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) {
 		backends                                            admin.BackendList
 		recent                                              admin.EventList
 		plans                                               []plan
-		pairs                                               []failover.Status
+		pairs                                               []pairstatus.Status
 		pairsErr                                            error
 		statusErr, findingsErr, backendsErr, eventsErr, err error
 	)

@@ -2,11 +2,10 @@ package console
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 )
 
 // pairView is a backend with its replica, or the successor of a failover with the server that it has replaced.
@@ -14,7 +13,7 @@ type pairView struct {
 	Servers     [2]pairMember // the one with the users first
 	Replication string
 	Automatic   string
-	Serving     failover.Status // of the server with the users
+	Serving     pairstatus.Status // of the server with the users
 	// Verdict says whether acknowledged mail is missing, after a failure. Lost is true unless none is.
 	Verdict string
 	Lost    bool
@@ -27,12 +26,8 @@ type pairMember struct {
 	Backend    backendView
 }
 
-func (c *Console) fetchPairs(ctx context.Context) ([]failover.Status, error) {
-	return admin.Call[[]failover.Status](ctx, c.cfg.API, http.MethodGet, failover.PathReplicas, nil)
-}
-
 // viewPairs sorts the unprotected pairs first.
-func (c *Console) viewPairs(statuses []failover.Status, backends []backendView) []pairView {
+func (c *Console) viewPairs(statuses []pairstatus.Status, backends []backendView) []pairView {
 	byName := make(map[string]backendView)
 	for _, b := range backends {
 		byName[b.Server] = b
@@ -40,11 +35,11 @@ func (c *Console) viewPairs(statuses []failover.Status, backends []backendView) 
 	member := func(name, role string) pairMember { return pairMember{name, role, byName[name]} }
 
 	lacksReplica, hasPredecessor := make(map[string]bool), make(map[string]bool)
-	statusOf := make(map[string]failover.Status)
+	statusOf := make(map[string]pairstatus.Status)
 	for _, s := range statuses {
 		statusOf[s.Backend] = s
 		lacksReplica[s.Backend] = s.Replica == "" && s.LacksReplica()
-		if s.State != failover.StateActive {
+		if s.State != pairstatus.StateActive {
 			hasPredecessor[s.Replica] = true
 		}
 	}
@@ -58,7 +53,7 @@ func (c *Console) viewPairs(statuses []failover.Status, backends []backendView) 
 			v.Replication, v.Unprotected = s.RedundancyReason, true
 		case s.Replica == "":
 			continue
-		case s.State == failover.StateActive:
+		case s.State == pairstatus.StateActive:
 			v.Servers = [2]pairMember{member(s.Backend, "active"), member(s.Replica, "replica")}
 			v.Replication, v.Automatic = s.BriefLag(), "off"
 			v.Unprotected = s.LacksReplica() || byName[s.Replica].IMAP.Out() || byName[s.Replica].LMTP.Out()
@@ -114,7 +109,7 @@ func (r roleChange) Title() string {
 
 // fetchRoleChanges returns the unfinished ones first.
 func (c *Console) fetchRoleChanges(ctx context.Context) ([]roleChange, error) {
-	all, err := c.cfg.API.RoleChanges(ctx)
+	all, err := admin.ListRoleChanges.Do(ctx, c.cfg.API)
 	var open, finished []roleChange
 	for _, change := range all {
 		if change.Open() {

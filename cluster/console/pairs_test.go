@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 )
 
 func TestSlowSieveLeavesBackendsUp(t *testing.T) {
@@ -58,13 +59,13 @@ func TestRolesOfPairs(t *testing.T) {
 	s := newSite(t, false)
 	s.backends = []admin.Backend{{Server: "a"}, {Server: "ar", ReplicaOf: "a"}, {Server: "old", Fenced: true},
 		{Server: "b", Fenced: true}, {Server: "br", ReplicaOf: "b"}, {Server: "c", Fenced: true}, {Server: "cr"}}
-	s.pairs = []failover.Status{
-		{Backend: "a", Replica: "ar", State: failover.StateActive, AutoSeconds: 30, Lag: &failover.Lag{Seconds: 2, Reached: s.now, Measured: s.now}},
-		{Backend: "old", Replica: "a", State: failover.StateReturned},
-		{Backend: "b", Replica: "br", State: failover.StateFenced},
-		{Backend: "cr", State: failover.StateActive, Redundancy: "lost"},
-		{Backend: "alone", State: failover.StateActive, Redundancy: "lost"},
-		{Backend: "c", Replica: "cr", State: failover.StateFenced},
+	s.pairs = []pairstatus.Status{
+		{Backend: "a", Replica: "ar", State: pairstatus.StateActive, AutoSeconds: 30, Lag: &supervisor.Lag{Seconds: 2, Reached: s.now, Measured: s.now}},
+		{Backend: "old", Replica: "a", State: pairstatus.StateReturned},
+		{Backend: "b", Replica: "br", State: pairstatus.StateFenced},
+		{Backend: "cr", State: pairstatus.StateActive, Redundancy: "lost"},
+		{Backend: "alone", State: pairstatus.StateActive, Redundancy: "lost"},
+		{Backend: "c", Replica: "cr", State: pairstatus.StateFenced},
 	}
 	wantAll(t, s.text("/backends"), "2 have no working replica.", "a active", "ar replica", "at most 2s behind", "after 30s",
 		"old returned", "b failing over", "cr active", "c fenced", "alone active")
@@ -84,11 +85,11 @@ func TestProtectionOfPairs(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, false)
 	s.backends = []admin.Backend{{Server: "a"}, {Server: "b"}, {Server: "c", Fenced: true}, {Server: "cr"}}
-	s.pairs = []failover.Status{
-		{Backend: "a", Replica: "ar", State: failover.StateActive, Sync: "require", Protected: true},
-		{Backend: "b", Replica: "br", State: failover.StateActive, Sync: "prefer"},
-		{Backend: "c", Replica: "cr", State: failover.StateFenced},
-		{Backend: "cr", State: failover.StateActive, Redundancy: "lost", Sync: "require", Deferring: true},
+	s.pairs = []pairstatus.Status{
+		{Backend: "a", Replica: "ar", State: pairstatus.StateActive, Sync: "require", Protected: true},
+		{Backend: "b", Replica: "br", State: pairstatus.StateActive, Sync: "prefer"},
+		{Backend: "c", Replica: "cr", State: pairstatus.StateFenced},
+		{Backend: "cr", State: pairstatus.StateActive, Redundancy: "lost", Sync: "require", Deferring: true},
 	}
 	wantAll(t, s.text("/backends"), "protected (require)", "not protected (prefer)", "deferring mail (require)")
 }

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"time"
@@ -12,7 +11,7 @@ import (
 
 func (c *Console) setQuota(w http.ResponseWriter, r *http.Request) {
 	req := provision.QuotaRequest{Name: r.PostFormValue("name"), Shared: r.PostFormValue("shared") != "", Limit: r.PostFormValue("limit")}
-	report, err := admin.Call[provision.QuotaReport](r.Context(), c.cfg.API, http.MethodPost, provision.PathQuota, req)
+	report, err := provision.SetQuota.Call(r.Context(), c.cfg.API, req)
 	if err != nil {
 		c.refused(w, r, "Setting the quota failed.", err)
 		return
@@ -31,10 +30,6 @@ func (c *Console) setQuota(w http.ResponseWriter, r *http.Request) {
 type quotasPage struct {
 	frame
 	admin.NearQuota
-}
-
-func (c *Console) fetchQuotas(ctx context.Context) (admin.NearQuota, error) {
-	return admin.Call[admin.NearQuota](ctx, c.cfg.API, http.MethodGet, admin.PathNearQuota, nil)
 }
 
 func (c *Console) quotaList(w http.ResponseWriter, r *http.Request) {

@@ -73,7 +73,7 @@ func (c *Console) sessionsOf(ctx context.Context, user string) (admin.SessionLis
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	return c.cfg.API.Sessions(ctx, user)
+	return admin.ListSessions.With("user", user).Do(ctx, c.cfg.API)
 }
 
 func (c *Console) sessionList(w http.ResponseWriter, r *http.Request) {

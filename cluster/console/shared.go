@@ -52,3 +52,8 @@ func together(queries ...func()) {
 	}
 	wg.Wait()
 }
+
+// fetcher returns the fetch function for the response of one endpoint.
+func fetcher[T any](api *admin.Client, e admin.Endpoint[admin.None, T]) func(context.Context) (T, error) {
+	return func(ctx context.Context) (T, error) { return e.Do(ctx, api) }
+}

@@ -20,6 +20,7 @@ import (
 	"murder/cluster/mailboxes/undelete"
 	"murder/cluster/moves/move"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/internal/auth"
 	"murder/internal/limit"
 	"murder/internal/mbox"
@@ -38,7 +39,7 @@ type site struct {
 	status    admin.Status
 	findings  []admin.Finding
 	backends  []admin.Backend
-	pairs     []failover.Status
+	pairs     []pairstatus.Status
 	days      []admin.PairHistory
 	near      admin.NearQuota
 	history   []admin.RoleChange
@@ -78,7 +79,7 @@ func (u *users) Verify(ctx context.Context, name, password string, c auth.Conn) 
 }
 
 func get[T any](path string, f func(*http.Request) T) admin.Route {
-	return admin.JSON(admin.Route{Method: "GET", Path: path, Access: admin.AccessRead, Summary: "test"},
+	return admin.Endpoint[admin.None, T]{Method: "GET", Path: path, Access: admin.AccessRead, Summary: "test"}.HandleRequest(
 		func(_ context.Context, r *http.Request, _ admin.None) (T, error) { return f(r), nil })
 }
 
@@ -95,16 +96,16 @@ func newSite(t *testing.T, actions bool) *site {
 		get("/v1/status", func(*http.Request) admin.Status { return s.status }),
 		get("/v1/findings", func(*http.Request) []admin.Finding { return s.findings }),
 		get("/v1/backends", func(*http.Request) admin.BackendList { return admin.BackendList{Backends: s.backends} }),
-		get(failover.PathReplicas, func(*http.Request) []failover.Status { return s.pairs }),
-		get(admin.PathPairHistory, func(*http.Request) []admin.PairHistory { return s.days }),
-		get(admin.PathNearQuota, func(*http.Request) admin.NearQuota { return s.near }),
+		get(failover.ListPairs.Path, func(*http.Request) []pairstatus.Status { return s.pairs }),
+		get(admin.GetPairHistory.Path, func(*http.Request) []admin.PairHistory { return s.days }),
+		get(admin.ListNearQuota.Path, func(*http.Request) admin.NearQuota { return s.near }),
 		get("/v1/sessions", func(*http.Request) admin.SessionList { return admin.SessionList{Sessions: s.sessions} }),
 		get("/v1/events", func(*http.Request) admin.EventList { return admin.EventList{Events: s.events} }),
 		get("/v1/moves", func(*http.Request) []move.PlanStatus { return []move.PlanStatus{s.plan} }),
 		get("/v1/moves/{plan}", func(*http.Request) move.PlanStatus { return s.plan }),
 		get("/v1/migration", func(*http.Request) admin.MigrationStatus { return s.migration }),
 		get("/v1/users/status", func(*http.Request) admin.UserStatus { return s.user }),
-		get(admin.PathLocks, func(*http.Request) []admin.UserLock { return nil }),
+		get(admin.ListLocks.Path, func(*http.Request) []admin.UserLock { return nil }),
 		get("/v1/trace", func(*http.Request) admin.Trace { return s.traced }),
 		get("/v1/history/{name...}", func(*http.Request) []admin.Event {
 			return []admin.Event{{Kind: "activated", Location: "b1!p", Index: 7}}
@@ -129,10 +130,10 @@ func newSite(t *testing.T, actions bool) *site {
 	}
 	for _, pattern := range []string{"DELETE /v1/sessions/{id}", "POST /v1/cluster/members/{id}/{do}", "POST /v1/cluster/transfer"} {
 		method, path, _ := strings.Cut(pattern, " ")
-		routes = append(routes, admin.JSON(admin.Route{Method: method, Path: path, Access: admin.AccessAdmin, Summary: "test"}, change))
+		routes = append(routes, admin.Endpoint[admin.None, admin.None]{Method: method, Path: path, Access: admin.AccessAdmin, Summary: "test"}.HandleRequest(change))
 	}
-	for _, path := range []string{admin.PathLock, admin.PathUnlock, undelete.Path, provision.PathUnexpunge, provision.PathQuota, "/v1/trace/locate"} {
-		routes = append(routes, admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessHelpDesk, Summary: "test"}, change))
+	for _, path := range []string{admin.LockUser.Path, admin.UnlockUser.Path, undelete.Undelete.Path, provision.Unexpunge.Path, provision.SetQuota.Path, "/v1/trace/locate"} {
+		routes = append(routes, admin.Endpoint[admin.None, admin.None]{Method: "POST", Path: path, Access: admin.AccessHelpDesk, Summary: "test"}.HandleRequest(change))
 	}
 	mechanisms := auth.NewMechanisms(auth.Config{Source: s.users, Pause: -1, Separator: "*", Failures: limit.NewFailures(5, time.Hour, 16)})
 	s.Console = New(Config{

@@ -49,7 +49,7 @@ func (c *Console) trace(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	found, err := c.cfg.API.Trace(r.Context(), p.Filter)
+	found, err := admin.TraceMail.WithQuery(p.Filter.Values()).Do(r.Context(), c.cfg.API)
 	if err != nil {
 		p.Headline, p.Detail = "The search failed.", err.Error()
 		c.render(w, statusOf(err), "trace", p)
@@ -127,7 +127,7 @@ type locatePage struct {
 // locate searches a user's mail, so it is for administrators, and a POST that no link or refresh can trigger.
 func (c *Console) locate(w http.ResponseWriter, r *http.Request) {
 	req := admin.LocateRequest{User: r.PostFormValue("user"), MessageID: r.PostFormValue("id")}
-	located, err := c.cfg.API.Locate(r.Context(), req)
+	located, err := admin.LocateMessage.Call(r.Context(), c.cfg.API, req)
 	if err != nil {
 		c.refused(w, r, "The folders could not be searched.", err)
 		return

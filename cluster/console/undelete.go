@@ -25,7 +25,7 @@ func (c *Console) undeletePlan(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 
 	name := r.URL.Query().Get("name")
-	plan, err := admin.Call[undelete.Report](ctx, c.cfg.API, http.MethodPost, undelete.Path, undelete.Request{Name: name})
+	plan, err := undelete.Undelete.Call(ctx, c.cfg.API, undelete.Request{Name: name})
 	if err != nil {
 		c.refused(w, r, "“"+c.display(name)+"” cannot be undeleted.", err)
 		return
@@ -43,7 +43,7 @@ func (c *Console) undelete(w http.ResponseWriter, r *http.Request) {
 	ctx := context.WithoutCancel(r.Context())
 
 	req := undelete.Request{Name: r.PostFormValue("name"), Apply: true, Fingerprint: r.PostFormValue("fingerprint")}
-	report, err := admin.Call[undelete.Report](ctx, c.cfg.API, http.MethodPost, undelete.Path, req)
+	report, err := undelete.Undelete.Call(ctx, c.cfg.API, req)
 	if err != nil {
 		c.refused(w, r, "Undeleting failed.", err)
 		return

@@ -50,7 +50,7 @@ func (c *Console) unexpungePlan(w http.ResponseWriter, r *http.Request) {
 	p := unexpungePage{frame: c.frame(w, r, ""), Form: c.unexpungeFormOf(r.URL.Query().Get)}
 	req, err := p.Form.request()
 	if err == nil {
-		p.Plan, err = admin.Call[provision.UnexpungeReport](r.Context(), c.cfg.API, http.MethodPost, provision.PathUnexpunge, req)
+		p.Plan, err = provision.Unexpunge.Call(r.Context(), c.cfg.API, req)
 	}
 	p.Title, p.Notes, p.Folders = "Restore messages", p.Plan.Notes, len(p.Plan.Folders)
 	p.Plan.Folders = p.Plan.Folders[:min(p.Folders, maxPlanRows)]
@@ -76,7 +76,7 @@ func (c *Console) unexpunge(w http.ResponseWriter, r *http.Request) {
 	req, err := c.unexpungeFormOf(r.PostFormValue).request()
 	if err == nil {
 		req.Apply, req.Fingerprint = true, r.PostFormValue("fingerprint")
-		report, err = admin.Call[provision.UnexpungeReport](ctx, c.cfg.API, http.MethodPost, provision.PathUnexpunge, req)
+		report, err = provision.Unexpunge.Call(ctx, c.cfg.API, req)
 	}
 	if err != nil {
 		c.refused(w, r, "Restoring the messages failed.", err)

@@ -44,7 +44,7 @@ func (c *Console) showUser(w http.ResponseWriter, r *http.Request, name string) 
 		func() {
 			ctx, cancel := context.WithTimeout(r.Context(), userTimeout)
 			defer cancel()
-			p.Status, err = c.cfg.API.UserStatus(ctx, name)
+			p.Status, err = admin.GetUserStatus.With("user", name).Do(ctx, c.cfg.API)
 		},
 		func() { sessions, sessionsErr = c.sessionsOf(r.Context(), name) },
 	)

@@ -2,8 +2,8 @@ package migration
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -12,32 +12,18 @@ import (
 	"murder/cluster/service"
 )
 
-// AskFollowers asks a node's process for the addresses ([]netip.Addr) of those who follow the map there.
-const AskFollowers = "followers"
+// AskFollowers asks a node's process for the addresses of those who follow the map there.
+var AskFollowers = service.Method[service.None, []netip.Addr]{Name: "followers", Access: service.Coordinators}
 
 // frontends says which Cyrus frontends follow any node of this cluster.
 func (m *Service) frontends(ctx context.Context, names []string) []admin.MigrationFrontend {
-	var following []netip.Addr
-	var silent []string
-	replies, err := m.host.AskAll(ctx, AskFollowers, nil)
-	if err != nil {
-		silent = append(silent, err.Error())
-	}
-	for _, r := range replies {
-		var there []netip.Addr
-		if r.Err == nil {
-			r.Err = json.Unmarshal(r.Body, &there)
-		}
-		if r.Err != nil {
-			silent = append(silent, r.Node)
-		}
-		following = append(following, there...)
-	}
+	following := service.Survey(ctx, m.host, AskFollowers, nil)
+	silent := slices.Sorted(maps.Keys(following.Missing))
 	list := make([]admin.MigrationFrontend, len(names))
 	for i, name := range names {
 		f := admin.MigrationFrontend{Name: name}
 		addrs, err := m.addressesOf(ctx, name)
-		f.Follows = slices.ContainsFunc(following, func(a netip.Addr) bool { return slices.Contains(addrs, a.Unmap().WithZone("")) })
+		f.Follows = slices.ContainsFunc(following.Items, func(a netip.Addr) bool { return slices.Contains(addrs, a.Unmap().WithZone("")) })
 		switch {
 		case f.Follows:
 		case err != nil:

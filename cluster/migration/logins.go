@@ -16,8 +16,8 @@ import (
 	"murder/internal/mbox"
 )
 
-// AskSignOns asks a node's process how clients have signed on there lately ([]admin.SignOn).
-const AskSignOns = "sign-ons"
+// AskSignOns asks a node's process how clients have signed on there lately.
+var AskSignOns = service.Method[service.None, []admin.SignOn]{Name: "sign-ons", Access: service.Coordinators}
 
 const (
 	// signOnFresh is for how long a failure counts if nobody has signed on from there since.
@@ -40,10 +40,7 @@ type whereabouts struct {
 
 // look returns the backends of which something is known. Nodes that do not answer have nothing to say.
 func (o *logins) look(ctx context.Context) (known []admin.MigrationBackend) {
-	list, _, err := service.Gather[admin.SignOn](ctx, o.service.host, AskSignOns, nil)
-	if err != nil {
-		return nil
-	}
+	list := service.Survey(ctx, o.service.host, AskSignOns, nil).Items
 	names := slices.AppendSeq(o.service.registry.Names(expected|backends.HoldsMailboxes), maps.Keys(o.service.cfg.hosts()))
 	slices.Sort(names)
 	for _, s := range slices.Compact(names) {

@@ -20,7 +20,7 @@ import (
 // Advertised is the service under which a coordinator that can reach the old master lists it in its node record.
 const Advertised = "migration"
 
-const callName = "migration"
+var callName = service.Method[migrationCall, migrationReply]{Name: "migration", Access: service.AnyMember}
 
 // expected are the backends that are known to belong to this site, whatever the old master's map says.
 const expected = backends.Authorized | backends.EverLoggedIn
@@ -42,7 +42,7 @@ func NewService(h *service.Host, registry *backends.Registry, cfg *Config, lease
 	m := &Service{h, registry, cfg, lease, resolve}
 	h.Register(service.Service{
 		Name:      "migration",
-		Calls:     []service.Call{service.Handle(callName, service.AnyMember, m.answer)},
+		Calls:     []service.Call{callName.Handle(m.answer)},
 		BeginTerm: m.openGate,
 		Findings:  m.findings,
 		Metrics:   collector{m.gate},
@@ -114,7 +114,7 @@ type migrationReply struct {
 
 // answer handles a call on the leader. Any member may read the status.
 func (m *Service) answer(ctx context.Context, peer identity.Member, c migrationCall) (r migrationReply, err error) {
-	if err := service.RequireCoordinator(peer, callName); err != nil && c.changes() {
+	if err := service.RequireCoordinator(peer, callName.Name); err != nil && c.changes() {
 		return r, err
 	}
 	t, err := m.host.Leading()
@@ -139,9 +139,8 @@ func (m *Service) answer(ctx context.Context, peer identity.Member, c migrationC
 	return r, err
 }
 
-func (m *Service) ask(ctx context.Context, c migrationCall) (r migrationReply, err error) {
-	err = m.host.CallLeader(ctx, callName, c, &r)
-	return r, err
+func (m *Service) ask(ctx context.Context, c migrationCall) (migrationReply, error) {
+	return callName.Leader(ctx, m.host, c)
 }
 
 // phaseStatus is what every node knows.

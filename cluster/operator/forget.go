@@ -19,7 +19,6 @@ import (
 )
 
 const (
-	forgetPath  = "/v1/forget"
 	forgetLimit = time.Hour
 	// maxForgetNames is how many names a report lists.
 	maxForgetNames = 1000
@@ -55,23 +54,19 @@ type standbyFinder interface {
 	StandbyCopies(context.Context, mbox.Server, []mbox.Name) (has map[mbox.Server][]mbox.Name, unknown []mbox.Server)
 }
 
+// Forget is the endpoint of ForgetRoutes.
+var Forget = admin.Endpoint[ForgetRequest, ForgetReport]{Method: "POST", Path: "/v1/forget", Event: "cleared of its missing mailboxes", Access: admin.AccessAdmin, Timeout: forgetLimit,
+	Summary: "Plan or apply the removal of the records of a backend's missing mailboxes."}
+
 // ForgetRoutes returns the route of Forget. awaitsRepair reports a restored backend, which may have a missing mailbox under its
 // earlier name.
 func ForgetRoutes(o *Operator, standbys standbyFinder, awaitsRepair func(mbox.Server) bool) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: forgetPath, Event: "cleared of its missing mailboxes", Access: admin.AccessAdmin, Timeout: forgetLimit,
-		Summary: "Plan or apply the removal of the records of a backend's missing mailboxes."},
-		func(ctx context.Context, _ *http.Request, req ForgetRequest) (ForgetReport, error) {
-			if awaitsRepair(mbox.Server(req.Server)) {
-				return ForgetReport{}, outcome.Refuse("%s was restored from a backup, and its repair or failover may bring the mailboxes back: see murderctl doctor", req.Server)
-			}
-			req.By = admin.CallerOf(ctx).Operator(req.By)
-			return o.forget(ctx, standbys, req)
-		})}
-}
-
-// Forget plans or applies a request on the node that client is connected to.
-func Forget(ctx context.Context, client *admin.Client, req ForgetRequest) (ForgetReport, error) {
-	return admin.Call[ForgetReport](ctx, client, "POST", forgetPath, req)
+	return []admin.Route{Forget.Handle(func(ctx context.Context, req ForgetRequest) (ForgetReport, error) {
+		if awaitsRepair(mbox.Server(req.Server)) {
+			return ForgetReport{}, outcome.Refuse("%s was restored from a backup, and its repair or failover may bring the mailboxes back: see murderctl doctor", req.Server)
+		}
+		return o.forget(ctx, standbys, req)
+	})}
 }
 
 func (o *Operator) forget(ctx context.Context, standbys standbyFinder, req ForgetRequest) (ForgetReport, error) {

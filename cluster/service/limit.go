@@ -5,12 +5,6 @@ import "murder/cluster/peer/outcome"
 // The calls that run at the same time on one connection.
 const maxCalls, maxWaitingCalls = 32, 16384
 
-// Waiting marks a call that is sent for each client, and mostly waits. Such calls have a limit of their own, and delay no others.
-func (c Call) Waiting() Call {
-	c.waits = true
-	return c
-}
-
 // CallLimit admits the calls of one connection, one after another. At the limit it blocks, but refuses a Waiting call.
 type CallLimit func(name string) (release func(), err error)
 

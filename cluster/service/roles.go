@@ -6,16 +6,9 @@ import (
 	"murder/fsm"
 )
 
-// NotToAgents marks a call that agents have no part in. It is never sent to one, so an agent can neither read the
-// request, nor respond as if it were a frontend.
-func (c Call) NotToAgents() Call {
-	c.skipsAgents = true
-	return c
-}
-
 // sendsTo goes by the role in the registry, which a node cannot change.
-func (h *Host) sendsTo(node, call string) bool {
-	if !h.calls[call].skipsAgents || node == h.ID {
+func (m Method[In, Out]) sendsTo(h *Host, node string) bool {
+	if !m.NotToAgents || node == h.ID {
 		return true
 	}
 	rec, known := h.State().Node(node)

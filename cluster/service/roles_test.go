@@ -39,14 +39,14 @@ func TestAccessLevels(t *testing.T) {
 		AnyMember:    {"coordinator", "frontend", "agent"},
 		TokenHolders: {"coordinator", "stranger"},
 	} {
-		h := newHost(t, Handle("x", access, respond))
+		h := newHost(t, Method[None, []int]{Name: "x", Access: access}.Handle(respond))
 		var served []string
 		for _, role := range []identity.Role{identity.Coordinator, identity.Frontend, identity.Agent} {
 			peer := identity.Member{Node: "n1", Role: role}
 			if _, err := h.Serve(t.Context(), peer, "x", []byte("null")); err == nil {
 				served = append(served, string(role))
 			}
-			if _, err := h.Serve(t.Context(), peer, callRelay, []byte(`{"node":"c1","name":"x"}`)); err == nil {
+			if _, err := h.Serve(t.Context(), peer, callRelay.Name, []byte(`{"node":"c1","name":"x"}`)); err == nil {
 				served = append(served, "relayed "+string(role))
 			}
 		}
@@ -61,20 +61,26 @@ func TestAccessLevels(t *testing.T) {
 }
 
 func TestAgentCannotRespondAsAFrontend(t *testing.T) {
-	h := newHost(t, Handle("x", Relayed, respond).NotToAgents())
-	found, err := Survey[int](t.Context(), h, "x", nil)
-	if err != nil || len(found.Items) != 1 || len(found.Missing) > 0 {
-		t.Errorf("got %+v, %v", found, err)
+	call := Method[None, []int]{Name: "x", Access: Relayed, NotToAgents: true}
+	h := newHost(t, call.Handle(respond))
+	if found := Survey(t.Context(), h, call, nil); len(found.Items) != 1 || len(found.Missing) > 0 {
+		t.Errorf("got %+v", found)
 	}
 	for _, node := range []string{"a1", "unknown"} {
-		if err := h.Call(t.Context(), node, "", "x", nil, nil); err == nil {
+		if _, err := call.Call(t.Context(), h, h.Node(node), nil); err == nil {
 			t.Errorf("%s was called", node)
+		}
+
+		request := []byte(`{"node":"` + node + `","name":"x"}`)
+		_, err := h.Serve(t.Context(), identity.Member{Role: identity.Frontend}, callRelay.Name, request)
+		if err == nil || errors.Is(err, ErrPanic) {
+			t.Errorf("the call was relayed to %s: %v", node, err)
 		}
 	}
 }
 
 func TestPanicFailsOnlyItsCall(t *testing.T) {
-	h := newHost(t, Handle("x", AnyMember, func(_ context.Context, _ identity.Member, in []int) (int, error) {
+	h := newHost(t, Method[[]int, int]{Name: "x", Access: AnyMember}.Handle(func(_ context.Context, _ identity.Member, in []int) (int, error) {
 		return in[0], nil
 	}))
 	if _, err := h.Serve(t.Context(), identity.Member{}, "x", []byte("[]")); !errors.Is(err, ErrPanic) {

@@ -77,7 +77,7 @@ type Host struct {
 	Gone func(node string) bool
 	// Leader returns the ID of the leader that this node is in contact with, or "".
 	Leader func() string
-	// Leading returns the current term. If this node is not the leader, the error makes CallLeader retry.
+	// Leading returns the current term. If this node is not the leader, the error makes Method.Leader retry.
 	Leading func() (*lead.Term, error)
 	// Go runs a background task. Shutdown cancels ctx and waits for it.
 	Go func(task func(ctx context.Context))

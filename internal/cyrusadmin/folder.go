@@ -85,18 +85,6 @@ func (f Folder) RecordsDiffer(other Folder) bool {
 	return f.CRC != other.CRC && f.CRC != 0 && other.CRC != 0
 }
 
-// Copies are a folder's states on a backend and on its replica, read in this order.
-type Copies struct{ Backend, Replica Folder }
-
-// Forked reports whether the replica has a state that the backend never had, so that its UIDs prove nothing: a restored backend
-// uses them again. Replication has had time to end any other difference since the earlier states.
-func (c Copies) Forked(earlier Copies) bool {
-	if !c.Replica.RecordsDiffer(c.Backend) || !c.Replica.SameMessages(earlier.Replica) {
-		return false
-	}
-	return c.Replica.LastUID > c.Backend.LastUID || c.Backend.SameMessages(earlier.Backend)
-}
-
 // Partial returns the state of an unfinished copy: it has the messages up to lastUID and all changes up to modSeq.
 // XFER resends what is newer than either.
 func (f Folder) Partial(lastUID uint32, modSeq uint64) Folder {

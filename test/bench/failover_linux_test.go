@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	clusteradmin "murder/cluster/admin"
 	"murder/cluster/pairs/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
@@ -79,7 +78,7 @@ func timeFailover(b *testing.B, users int, wait time.Duration) time.Duration {
 	check(err)
 	defer client.Close()
 	poll(func() error {
-		list, err := clusteradmin.Call[[]failover.Status](b.Context(), client, "GET", failover.PathReplicas, nil)
+		list, err := failover.ListPairs.Do(b.Context(), client)
 		if err == nil && (len(list) != 1 || list[0].Lag == nil || !list[0].Lag.Reached.After(created) || time.Since(list[0].Lag.Reached) > 3*time.Second) {
 			err = errors.New("the replica is behind")
 		}

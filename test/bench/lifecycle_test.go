@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	clusteradmin "murder/cluster/admin"
 	"murder/mupdate"
 	"murder/test/kit/harness"
 )
@@ -30,7 +31,8 @@ func BenchmarkPlannedLeaderChange(b *testing.B) {
 			return err
 		}
 		defer client.Close()
-		return client.Transfer(ctx, "")
+		_, err = clusteradmin.TransferLeader.Do(ctx, client)
+		return err
 	}, nil)
 }
 

@@ -67,7 +67,7 @@ func BenchmarkReconcile(b *testing.B) {
 				records, err := cluster.Murderctl(b.Context(), "c1", "mailbox", "list", "--consistent", "-o", "json")
 				check(b, err)
 				before = cpuOf(be.PID())
-				r, err := reconcile.Run(b.Context(), client, be.Server)
+				r, err := reconcile.Run.Call(b.Context(), client, reconcile.RoundRequest{Server: be.Server})
 				rounds += cpuOf(be.PID()) - before
 				check(b, err)
 				after, err := cluster.Murderctl(b.Context(), "c1", "mailbox", "list", "--consistent", "-o", "json")

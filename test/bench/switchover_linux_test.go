@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	adminapi "murder/cluster/admin"
 	"murder/cluster/pairs/switchover"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -118,7 +117,7 @@ func (s *switchSite) switchOver() error {
 	}
 	defer client.Close()
 	for ; ; time.Sleep(200 * time.Millisecond) {
-		list, err := adminapi.Call[[]switchover.Status](s.Context(), client, "GET", switchover.Path, nil)
+		list, err := switchover.List.Do(s.Context(), client)
 		if err != nil {
 			return err
 		}

@@ -5,7 +5,6 @@ package console
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -46,7 +45,7 @@ func awaitRecorded(t *testing.T, c *harness.Cluster, node, backend string, state
 	api, err := c.Admin(node)
 	check(t, err)
 	within(t, 2*time.Minute, func() string { // a worse state hides it until the next minute
-		list, err := admin.Call[[]admin.PairHistory](t.Context(), api, http.MethodGet, admin.PathPairHistory, nil)
+		list, err := admin.GetPairHistory.Do(t.Context(), api)
 		if len(list) != 1 || list[0].Backend != backend || !slices.Contains(list[0].States[24*60-30:], state) {
 			return fmt.Sprintf("%s lacks state %d of %s: %v, %v", node, state, backend, list, err)
 		}

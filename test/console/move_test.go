@@ -30,7 +30,7 @@ func TestMovingUsersAndHungBackend(t *testing.T) {
 		client, err := c.Admin("c1")
 		check(t, err)
 		defer client.Close()
-		status, err := client.UserStatus(t.Context(), user)
+		status, err := admin.GetUserStatus.With("user", user).Do(t.Context(), client)
 		check(t, err)
 		to = list.Backends[slices.IndexFunc(list.Backends, func(b admin.Backend) bool { return b.Server != status.Backend })].Server
 		_, err = c.Murderctl(t.Context(), "c1", "move", "user", user, "--to", to, "--yes", flag)

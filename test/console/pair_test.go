@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
@@ -75,7 +75,7 @@ func TestPairInChromium(t *testing.T) {
 		t.Helper()
 		now := time.Now()
 		eventually(t, func() string {
-			var pairs []failover.Status
+			var pairs []pairstatus.Status
 			check(t, c.MurderctlJSON(t.Context(), "c1", &pairs, "backend", "replica", "list"))
 			if len(pairs) != 1 || pairs[0].Lag == nil || !pairs[0].Lag.Reached.After(now) {
 				return fmt.Sprintf("not replicated: %+v", pairs)

@@ -210,7 +210,7 @@ func (o *onCall) metrics(want verdict) error {
 func (o *onCall) list(want verdict) error {
 	client := o.client()
 	defer client.Close()
-	list, err := client.Backends(o.t.Context())
+	list, err := admin.ListBackends.Do(o.t.Context(), client)
 	at := slices.IndexFunc(list.Backends, func(b admin.Backend) bool { return b.Server == o.be2.Server })
 	if err != nil || at < 0 {
 		return errors.Join(err, fmt.Errorf("backends: %+v", list))
@@ -224,7 +224,7 @@ func (o *onCall) list(want verdict) error {
 func (o *onCall) backendEvents() []admin.SiteEvent {
 	client := o.client()
 	defer client.Close()
-	list, err := client.Events(o.t.Context(), admin.EventQuery{Kind: admin.EventBackend, Subject: o.be2.Server})
+	list, err := admin.ListEvents.WithQuery(admin.EventQuery{Kind: admin.EventBackend, Subject: o.be2.Server}.Values()).Do(o.t.Context(), client)
 	if err != nil {
 		o.t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ func (m *murder) round(t testing.TB, n *Node) reconcile.Report {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	r, err := reconcile.Run(t.Context(), client, n.Server)
+	r, err := reconcile.Run.Call(t.Context(), client, reconcile.RoundRequest{Server: n.Server})
 	if err != nil || r.Error+r.Skipped != "" {
 		t.Fatalf("round at %s: %s, %v", n.Name, r.Summary(), err)
 	}

@@ -23,7 +23,7 @@ func (m *murder) userStatus(t *testing.T, node, name string, want ...string) (s 
 		t.Fatal(err)
 	}
 	eventually(t, func() error {
-		if s, err = client.UserStatus(t.Context(), name); err != nil {
+		if s, err = admin.GetUserStatus.With("user", name).Do(t.Context(), client); err != nil {
 			return err
 		}
 		var got []string

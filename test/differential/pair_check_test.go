@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	api "murder/cluster/admin"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 )
 
 var (
@@ -117,8 +117,8 @@ func (p *pair) checkProtected() error {
 	must(p.t, err)
 	defer client.Close()
 
-	list, err := api.Call[[]failover.Status](p.t.Context(), client, "GET", failover.PathReplicas, nil)
-	if err == nil && !slices.ContainsFunc(list, func(s failover.Status) bool { return s.Protected }) {
+	list, err := failover.ListPairs.Do(p.t.Context(), client)
+	if err == nil && !slices.ContainsFunc(list, func(s pairstatus.Status) bool { return s.Protected }) {
 		return errUnprotected
 	}
 	return err

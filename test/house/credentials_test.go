@@ -25,9 +25,9 @@ func TestEachLimitOfACredentialNamesATest(t *testing.T) {
 // learnerCalls are the requests that a frontend or agent may send, by access level. Before you add one, consider what a
 // compromised node could do with it, and update docs/reference/security.md.
 var learnerCalls = map[string]string{
-	"AnyMember": `backends.callLeavePlan checkup.callCheck clone.claimCall cluster.digest cluster.member cluster.record cluster.status
-		enroll.callSite failover.callStatus grants.callClaim migration.callName pki.gossip-key pki.pinCall pki.renew
-		reconcile.callNotify reconcile.callRound service.callRelay
+	"AnyMember": `backends.callLeavePlan checkup.callCheck clone.claimCall cluster.callDigest cluster.callRecord membership.CallChange
+		enroll.callSite pairstatus.callStatus grants.callClaim migration.callName pki.callGossipKey pki.pinCall pki.callRenew
+		reconcile.callNotify reconcile.callRound service.callRelay service.CallStatus
 		restored.callCheck settings.callFindings switchover.callWait userstatus.callStatus`,
 	"Frontends": `delegate.callAnnotations delegate.callCreate delegate.callLookup failover.callWaiting health.callTestSpool nearquota.callList
 		pairhistory.callRead provision.callRelease relay.callConfirm syncrep.callWitness`,
@@ -37,7 +37,7 @@ var learnerCalls = map[string]string{
 }
 
 func TestCallsOpenToLearners(t *testing.T) {
-	declaration := regexp.MustCompile(`Handle\("?([\w.-]+)"?,\s+(?:service\.)?(\w+),`)
+	declaration := regexp.MustCompile(`(\w+)\s+:?= (?:service\.)?Method\[.*\]\{[^}]*Access:\s+(?:service\.)?(\w+)`)
 	found := map[string][]string{}
 	err := filepath.WalkDir("../../cluster", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {

@@ -20,7 +20,7 @@ const maxLines = 600
 // a reason, in the change that needs it: a new operation for operators is one. cluster/admin has none: its types are
 // what operators' tools exchange with a node.
 var doors = map[string]int{
-	"cluster":                     42,
+	"cluster":                     39,
 	"cluster/backends":            62,
 	"cluster/backup":              19,
 	"cluster/moves/balance":       10,
@@ -33,7 +33,7 @@ var doors = map[string]int{
 	"cluster/operator/debug":      4,
 	"cluster/migration/cutover":   11,
 	"cluster/backends/grants":     7,
-	"cluster/backends/health":     20,
+	"cluster/backends/health":     24,
 	"cluster/moves/drain":         12,
 	"cluster/backends/enroll":     15,
 	"cluster/members/election":    4,
@@ -51,10 +51,11 @@ var doors = map[string]int{
 	"cluster/consensus/lead":      32,
 	"cluster/consensus/lineage":   31,
 	"cluster/consensus/logfile":   11,
-	"cluster/members/membership":  39,
+	"cluster/members/membership":  40,
 	"cluster/migration":           23,
 	"cluster/pairs/relay":         29,
 	"cluster/pairs/switchover":    11,
+	"cluster/pairs/diff":          19,
 	"cluster/pairs/zone":          10,
 	"cluster/moves/move":          30,
 	"cluster/operator":            24,
@@ -65,7 +66,7 @@ var doors = map[string]int{
 	"cluster/members/removal":     5,
 	"cluster/consensus/replica":   28,
 	"cluster/members/rollback":    9,
-	"cluster/service":             28,
+	"cluster/service":             40,
 	"cluster/operator/settings":   5,
 	"cluster/users/sessions":      9,
 	"cluster/operator/status":     15,
@@ -81,10 +82,16 @@ var doors = map[string]int{
 	"cluster/users/userstatus":    9,
 
 	"cluster/mailboxes/nearquota": 3,
+	"cluster/pairs/supervisor":    29,
+	"cluster/pairs/pairstatus":    17,
 	"cluster/pairs/pairhistory":   4,
 	"cluster/pairs/restored":      5,
 	"cluster/pairs/pairoptions":   5,
-	"cluster/pairs/replication":   43,
+	"cluster/pairs/replication":   39,
+
+	"cluster/pairs/failover/decide": 50,
+	"cluster/pairs/pairjob":         27,
+	"cluster/pairs/recovery":        8,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is

@@ -15,7 +15,7 @@ import (
 func TestOneModelOfAPair(t *testing.T) {
 	const root = "../../"
 	fields := []string{"ReplicaOf", "Fence", "Successor"}
-	allowed := []string{"cluster/pairs/failover/transitions.go", "cluster/backends/describe.go", "cluster/backends/list.go",
+	allowed := []string{"cluster/pairs/pairjob/transitions.go", "cluster/backends/describe.go", "cluster/backends/list.go",
 		"cluster/admin", "cluster/console", "cluster/operator"} // these read the admin API's fields of the same names
 
 	err := filepath.WalkDir(root+"cluster", func(path string, _ fs.DirEntry, err error) error {

@@ -163,7 +163,7 @@ func (s *story) oneDecided(turns []admin.MigrationStatus) {
 	defer node.Close()
 	decided := map[string]int{}
 	for name := range rows {
-		events, err := node.History(t.Context(), name)
+		events, err := admin.GetHistory.At(name).Do(t.Context(), node)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -72,7 +72,7 @@ func (s *story) awaitMailboxFindings(want []string) []admin.Finding {
 	defer cancel()
 
 	for tick := time.Tick(time.Second); ; {
-		all, err := client.Findings(ctx)
+		all, err := admin.ListFindings.Do(ctx, client)
 		var found []admin.Finding
 		var names []string
 		for _, f := range all {

@@ -35,7 +35,7 @@ func TestMoveToASuccessorWithAStaleCopy(t *testing.T) {
 	if _, err := s.Murderctl(t.Context(), s.at, "move", "user", "kim", "--to", s.be2.Server, "--yes"); err == nil {
 		t.Fatal("the copy was replaced unasked")
 	}
-	m := must[move.PlanStatus](t)(move.Client{Client: must[*admin.Client](t)(s.Admin(s.at))}.Show(t.Context(), "kim", 1)).Moves[0]
+	m := must[move.PlanStatus](t)(move.GetPlan.At("kim").With("limit", "1").Do(t.Context(), must[*admin.Client](t)(s.Admin(s.at)))).Moves[0]
 	if m.Next != "murderctl move retry "+m.ID+" --discard-copy" {
 		t.Fatalf("after %q the next command is %q", m.Error, m.Next)
 	}

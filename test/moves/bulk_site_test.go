@@ -12,6 +12,7 @@ import (
 
 	"murder/cluster/moves/move"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
@@ -54,14 +55,14 @@ func (s bulkSite) createUsers(t testing.TB, n *cyrus.Node, prefix string, count 
 	return users
 }
 
-func (s bulkSite) pairStatus(t testing.TB) failover.Status {
-	list, _ := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
+func (s bulkSite) pairStatus(t testing.TB) pairstatus.Status {
+	list, _ := pairGet(t, s.pairSite, failover.ListPairs)
 	for _, status := range list {
 		if status.Backend == s.be1.Server {
 			return status
 		}
 	}
-	return failover.Status{}
+	return pairstatus.Status{}
 }
 
 func (s bulkSite) awaitProtected(t testing.TB) {
@@ -134,7 +135,7 @@ func (s bulkSite) awaitMoved(t testing.TB, user string) {
 	defer c.Close()
 	wait.NoError(t, bulkPatience, func() error {
 		<-time.After(100 * time.Millisecond)
-		p, err := move.Client{Client: c}.Show(t.Context(), user, 1)
+		p, err := move.GetPlan.At(user).With("limit", "1").Do(t.Context(), c)
 		return pairCheck(err == nil && len(p.Moves) == 1 && p.Moves[0].Step == move.StepDone, p)
 	})
 }

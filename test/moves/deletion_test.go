@@ -419,15 +419,15 @@ func (s deletionSite) testOpposingDrains(t *testing.T) {
 	for i := range 2 {
 		q := drain.Query{Goal: drain.Drain, Server: s.servers[i], To: []string{s.servers[1-i]}}
 		q.Window = time.Now().Add(6*time.Hour).Format("15:04-") + time.Now().Add(7*time.Hour).Format("15:04")
-		starts = append(starts, drain.Start{Query: q, Fingerprint: must[drain.Preview](t)(drain.Plan(t.Context(), client, q)).Fingerprint})
+		starts = append(starts, drain.Start{Query: q, Fingerprint: must[drain.Preview](t)(drain.Plan.Call(t.Context(), client, q)).Fingerprint})
 	}
-	first := must[move.PlanStatus](t)(drain.Apply(t.Context(), client, starts[0]))
-	_, err := drain.Apply(t.Context(), client, starts[1])
+	first := must[move.PlanStatus](t)(drain.Apply.Call(t.Context(), client, starts[0]))
+	_, err := drain.Apply.Call(t.Context(), client, starts[1])
 	wantText(t, fmt.Sprint(err), s.be1.Server+" cannot receive users")
 	s.ctl(t, "abort", planID(first))
 	s.await(t, planID(first), move.PlanAborted)
 	s.run(t, "backend", "uncordon", s.be1.Server)
-	must[drain.Preview](t)(drain.Plan(t.Context(), client, starts[0].Query)) // the refused drain has left be2 open
+	must[drain.Preview](t)(drain.Plan.Call(t.Context(), client, starts[0].Query)) // the refused drain has left be2 open
 }
 
 // Cyrus 3.2 allows a folder without a parent, which a newer target would create and register as its own.

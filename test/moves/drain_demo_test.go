@@ -73,7 +73,7 @@ func TestRoundIsRepeatedForALossDuringAMove(t *testing.T) {
 
 	lost := mbox.Name(u.Root() + ".lost")
 	s.as("cyrus", "b1", "SYNCAPPLY LOCAL_UNMAILBOX "+string(lost))
-	if round, err := reconcile.Run(t.Context(), s.client, "b1"); round.Postponed != 1 {
+	if round, err := reconcile.Run.Call(t.Context(), s.client, reconcile.RoundRequest{Server: "b1"}); round.Postponed != 1 {
 		t.Fatalf("during the move: %+v, %v", round, err)
 	}
 

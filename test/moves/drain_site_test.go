@@ -124,7 +124,7 @@ func (s *drainSite) addFamily(at mbox.Server, members, messages int) {
 // locations returns the backend of every record in the map.
 func (s *drainSite) locations() map[mbox.Name]mbox.Server {
 	s.t.Helper()
-	_, err := s.client.Mailbox(s.t.Context(), "user.u0000", true) // a consistent read
+	_, err := admin.GetMailbox.At("user.u0000").WithFlag("consistent", true).Do(s.t.Context(), s.client) // a consistent read
 	s.must(err)
 	all := map[mbox.Name]mbox.Server{}
 	s.must(s.client.EachMailbox(s.t.Context(), admin.MailboxQuery{}, func(m admin.Mailbox) error {
@@ -178,7 +178,7 @@ func (s *drainSite) await(id uint32, wanted func(move.PlanStatus) bool) move.Pla
 	s.t.Helper()
 	progress, since := "", time.Now()
 	for pause := 20 * time.Millisecond; ; time.Sleep(pause) {
-		p, err := move.Client{Client: s.client}.Show(s.t.Context(), fmt.Sprint(id), 3)
+		p, err := move.GetPlan.At(fmt.Sprint(id)).With("limit", "3").Do(s.t.Context(), s.client)
 		if err == nil && wanted(p) {
 			return p
 		}

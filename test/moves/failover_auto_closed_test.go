@@ -9,7 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -54,7 +55,7 @@ func TestAutomaticFailoverOfReadOnlySpool(t *testing.T) {
 			s.deliver(t, "kim", "late", 250)
 			chmodSpool(t, s.be1, "u-w")
 			s.deliver(t, "kim", "deferred", 451)
-			s.awaitLag(t, "markers stall", func(l failover.Lag) bool { return l.Seconds > 17 })
+			s.awaitLag(t, "markers stall", func(l supervisor.Lag) bool { return l.Seconds > 17 })
 
 			if event == "crash" {
 				s.be1.Kill()
@@ -66,11 +67,11 @@ func TestAutomaticFailoverOfReadOnlySpool(t *testing.T) {
 			s.powerOff(t)
 			s.awaitDelivery(t, "kim", "after")
 
-			s.status(t, s.be1, "the return waits", func(st failover.Status) bool { return st.State == failover.StateReturned })
+			s.status(t, s.be1, "the return waits", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 			s.AwaitEqual(t)
 			chmodSpool(t, s.be1, "u+w")
 			noError(t, s.be1.Start())
-			s.status(t, s.be2, "be1 is the replica", func(st failover.Status) bool { return st.Replica == s.be1.Server })
+			s.status(t, s.be2, "be1 is the replica", func(st pairstatus.Status) bool { return st.Replica == s.be1.Server })
 			s.wantMail(t, "kim", "INBOX", "before", "after", "late")
 		})
 	}
@@ -92,5 +93,5 @@ func TestRestoredSpoolIsCompared(t *testing.T) {
 
 	noError(t, os.RemoveAll(spool)) // Cyrus may have created it
 	noError(t, os.Rename(spool+".backup", spool))
-	s.awaitLag(t, "the replica is ahead", func(l failover.Lag) bool { return l.Ahead.First == "user.lee" })
+	s.awaitLag(t, "the replica is ahead", func(l supervisor.Lag) bool { return l.Ahead.First == "user.lee" })
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -85,7 +85,7 @@ func TestResumedAutomaticFailoverLooksAgain(t *testing.T) {
 	release()
 	s.be2.Kill()
 	noError(t, s.Start("c1"))
-	s.status(t, s.be1, "the job waits", func(st failover.Status) bool {
+	s.status(t, s.be1, "the job waits", func(st pairstatus.Status) bool {
 		return st.Job != nil && strings.Contains(st.Job.Error, s.be2.Server+" does not respond")
 	})
 

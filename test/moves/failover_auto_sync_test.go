@@ -10,7 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
@@ -67,13 +68,13 @@ func TestProtectedPairFailsOverWhateverItsLag(t *testing.T) {
 	s, pair := startAutoPair(t, "require")
 	s.signalSyncClient(t, syscall.SIGSTOP)
 	pair.wantUnconfirmed(t, "kim", "deferred")
-	s.awaitLag(t, "the lag is more than an asynchronous pair may have", func(lag failover.Lag) bool { return lag.Seconds > 16 })
+	s.awaitLag(t, "the lag is more than an asynchronous pair may have", func(lag supervisor.Lag) bool { return lag.Seconds > 16 })
 
 	s.be1.Kill()
 	s.awaitStatusText(t, nothingMissing)
 	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")
 	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
-	s.status(t, s.be1, "it has failed over", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	s.status(t, s.be1, "it has failed over", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 	s.wantMail(t, "kim", "INBOX", "first")
 }
 
@@ -87,13 +88,13 @@ func TestProtectedPairWithABrokenFenceProgram(t *testing.T) {
 	s.wantMail(t, "kim", "INBOX", "first", "after")
 	pair.wantEvent(t, "the fence program failed")
 
-	s.status(t, s.be1, "it may start", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	s.status(t, s.be1, "it may start", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 	noError(t, s.be1.Start())
 	pair.awaitSync(t, s.be2, "protected")
 	s.ctl(t, "backend", "replica", "auto", s.be2.Server, "--after", "2s", "--fence", "required")
 	s.be2.Kill()
-	st := s.status(t, s.be2, "the failover fails", func(st failover.Status) bool { return st.Job != nil && st.Job.State == "failed" })
-	if st.State != failover.StateActive || !strings.Contains(st.Job.Error, "no power switch") {
+	st := s.status(t, s.be2, "the failover fails", func(st pairstatus.Status) bool { return st.Job != nil && st.Job.State == "failed" })
+	if st.State != pairstatus.StateActive || !strings.Contains(st.Job.Error, "no power switch") {
 		t.Fatalf("after the fence program has failed: %+v, %+v", st, st.Job)
 	}
 	s.awaitDoctor(t, "less than an hour ago")
@@ -119,7 +120,7 @@ func TestLostMailIsReportedUntilItIsDismissed(t *testing.T) {
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 
 	s.ctl(t, "backend", "return", s.be1.Server, "--rejoin", "--yes", "--detach")
-	s.status(t, s.be1, "it may start", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	s.status(t, s.be1, "it may start", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 	noError(t, s.be1.Start())
 	pair.awaitSync(t, s.be2, "protected")
 	dismiss := "backend replica dismiss " + s.be1.Server + " --yes"

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
@@ -46,10 +48,10 @@ func (s autoSite) logDoctor(t *testing.T) {
 	t.Logf("doctor:\n%s", out)
 }
 
-func (s autoSite) status(t *testing.T, backend *cyrus.Node, what string, wanted func(failover.Status) bool) (found failover.Status) {
+func (s autoSite) status(t *testing.T, backend *cyrus.Node, what string, wanted func(pairstatus.Status) bool) (found pairstatus.Status) {
 	t.Helper()
 	pairAwait(t, what, func() error {
-		list, err := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
+		list, err := pairGet(t, s.pairSite, failover.ListPairs)
 		for _, found = range list {
 			if found.Backend == backend.Server {
 				return pairCheck(wanted(found), fmt.Sprintf("%+v, job %+v", found, found.Job))
@@ -63,7 +65,7 @@ func (s autoSite) status(t *testing.T, backend *cyrus.Node, what string, wanted 
 func (s autoSite) awaitReplicaOf(t *testing.T, backend *cyrus.Node) {
 	t.Helper()
 	now := time.Now()
-	s.status(t, backend, "the replica has everything", func(st failover.Status) bool { return st.Lag != nil && st.Lag.Reached.After(now) })
+	s.status(t, backend, "the replica has everything", func(st pairstatus.Status) bool { return st.Lag != nil && st.Lag.Reached.After(now) })
 }
 
 // maxAutoLag is the lag in seconds up to which a backend fails over automatically.
@@ -79,10 +81,10 @@ func (s autoSite) killForFailover(t *testing.T, backends ...*cyrus.Node) {
 
 	for _, n := range backends {
 		pairAwait(t, n.Server+" dies with little lag", func() error {
-			st := s.status(t, n, "the leader misses it", func(st failover.Status) bool {
-				return st.State != failover.StateActive || st.Lag != nil && st.Lag.BackendError != ""
+			st := s.status(t, n, "the leader misses it", func(st pairstatus.Status) bool {
+				return st.State != pairstatus.StateActive || st.Lag != nil && st.Lag.BackendError != ""
 			})
-			if st.State != failover.StateActive || st.Lag.Seconds <= maxAutoLag {
+			if st.State != pairstatus.StateActive || st.Lag.Seconds <= maxAutoLag {
 				return nil
 			}
 
@@ -97,8 +99,8 @@ func (s autoSite) killForFailover(t *testing.T, backends ...*cyrus.Node) {
 
 func (s autoSite) wantUntouched(t *testing.T) {
 	t.Helper()
-	st := s.status(t, s.be1, "be1 is listed", func(failover.Status) bool { return true })
-	if fenced, _ := os.ReadFile(filepath.Join(s.dir, "fenced")); st.State != failover.StateActive || st.Job != nil || len(fenced) > 0 {
+	st := s.status(t, s.be1, "be1 is listed", func(pairstatus.Status) bool { return true })
+	if fenced, _ := os.ReadFile(filepath.Join(s.dir, "fenced")); st.State != pairstatus.StateActive || st.Job != nil || len(fenced) > 0 {
 		t.Fatalf("a failover has begun: %+v, %+v, fenced %q", st, st.Job, fenced)
 	}
 }
@@ -181,7 +183,7 @@ func TestAutomaticFailoverAndRejoin(t *testing.T) {
 	if line, err := idle.Line(pairPatience); !strings.HasPrefix(line, "* BYE [UNAVAILABLE] Mailbox server failed") {
 		t.Errorf("IDLE after the failover: %q, %v", line, err)
 	}
-	s.status(t, s.be1, "the return waits", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	s.status(t, s.be1, "the return waits", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 	if fenced, err := os.ReadFile(filepath.Join(s.dir, "fenced")); string(fenced) != s.be1.Server+"\n" {
 		t.Errorf("the fence program got %q, %v", fenced, err)
 	}
@@ -190,15 +192,15 @@ func TestAutomaticFailoverAndRejoin(t *testing.T) {
 	site.put(t, s.be2, "ned", "INBOX", "first")
 
 	noError(t, s.be1.Start())
-	st := s.status(t, s.be2, "the return is done", func(st failover.Status) bool { return st.Job != nil && st.Job.Finished })
+	st := s.status(t, s.be2, "the return is done", func(st pairstatus.Status) bool { return st.Job != nil && st.Job.Finished })
 	// Copied are kim's two new messages, the inbox of lee with its late expunge, and those of ned and pam.
 	if r := st.Job.Recovery; r == nil || r.Messages != 1 || r.Left != 0 || r.Copied != 5 {
 		t.Fatalf("the return: %+v, %+v", st.Job, r)
 	}
-	s.status(t, s.be2, "be1 is the replica", func(st failover.Status) bool { return st.Replica == s.be1.Server && st.AutoSeconds == 2 })
+	s.status(t, s.be2, "be1 is the replica", func(st pairstatus.Status) bool { return st.Replica == s.be1.Server && st.AutoSeconds == 2 })
 	s.deliver(t, "lee", "rejoined", 250)
 	s.awaitReplicated(t)
-	if lag := s.awaitLag(t, "all is compared", func(l failover.Lag) bool { return l.Complete }); lag.Diverged.Count+lag.Ahead.Count > 0 {
+	if lag := s.awaitLag(t, "all is compared", func(l supervisor.Lag) bool { return l.Complete }); lag.Diverged.Count+lag.Ahead.Count > 0 {
 		t.Errorf("the replica differs: %+v", lag)
 	}
 	wantAll := func() {
@@ -248,8 +250,8 @@ func TestAutomaticFailoverHoldsBack(t *testing.T) {
 	// Once the replica is back, the fence program decides.
 	noError(t, os.WriteFile(filepath.Join(s.dir, "broken"), nil, 0o600))
 	noError(t, s.be2.Start())
-	st := s.status(t, s.be1, "the failover fails", func(st failover.Status) bool { return st.Job != nil && st.Job.State == "failed" })
-	if st.State != failover.StateActive || !strings.Contains(st.Job.Error, "no power switch") {
+	st := s.status(t, s.be1, "the failover fails", func(st pairstatus.Status) bool { return st.Job != nil && st.Job.State == "failed" })
+	if st.State != pairstatus.StateActive || !strings.Contains(st.Job.Error, "no power switch") {
 		t.Fatalf("after the fence program has failed: %+v, %+v", st, st.Job)
 	}
 	s.AwaitEqual(t)
@@ -280,7 +282,7 @@ func TestAutomaticFailoverIgnoresTheLeadersPartition(t *testing.T) {
 	s.wantUntouched(t)
 
 	// The mail of that time is not on the replica, which counts when the backend really dies.
-	s.awaitLag(t, "the lag grows", func(l failover.Lag) bool { return l.Seconds > 30 })
+	s.awaitLag(t, "the lag grows", func(l supervisor.Lag) bool { return l.Seconds > 30 })
 	s.awaitDoctor(t, "the leader cannot measure")
 	s.be1.Kill()
 	s.awaitDoctor(t, "its replica was up to")
@@ -301,7 +303,7 @@ func TestAutomaticFailoverWaitsAfterACommonOutage(t *testing.T) {
 	s.awaitDoctor(t, s.be2.Server+" is down too")
 	back := time.Now()
 	noError(t, s.be2.Start())
-	s.status(t, s.be1, "the failover begins", func(st failover.Status) bool { return st.Job != nil })
+	s.status(t, s.be1, "the failover begins", func(st pairstatus.Status) bool { return st.Job != nil })
 	if after := time.Since(back); after < wait {
 		t.Errorf("be1 is powered off %v after its replica has started", after)
 	}
@@ -341,10 +343,10 @@ func TestAutomaticFailoverNeedsAUsableReplica(t *testing.T) {
 	s.wantMail(t, "kim", "INBOX", "before", "after")
 
 	// While the old server is off, the command can be repeated for mailboxes that were restored on the replica.
-	s.status(t, s.be1, "the return waits", func(st failover.Status) bool { return st.Job != nil && st.Job.Step == "waiting" })
+	s.status(t, s.be1, "the return waits", func(st pairstatus.Status) bool { return st.Job != nil && st.Job.Step == "waiting" })
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--yes")
-	s.status(t, s.be1, "the return waits again", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	s.status(t, s.be1, "the return waits again", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 	s.AwaitEqual(t)
 	noError(t, s.be1.Start())
-	s.status(t, s.be2, "be1 is the replica", func(st failover.Status) bool { return st.Replica == s.be1.Server })
+	s.status(t, s.be2, "be1 is the replica", func(st pairstatus.Status) bool { return st.Replica == s.be1.Server })
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -117,11 +117,11 @@ func TestAutomaticReturnWaitsForAHungCoordinator(t *testing.T) {
 	noError(t, s.Pause("c3"))
 	s.awaitDelivery(t, "kim", "after")
 
-	s.status(t, s.be1, "the return begins", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	s.status(t, s.be1, "the return begins", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 	noError(t, s.be1.Start())
 	s.awaitDoctor(t, "skips this wait")
 
 	noError(t, s.Resume("c3"))
-	s.status(t, s.be2, "be1 is the replica", func(st failover.Status) bool { return st.Replica == s.be1.Server })
+	s.status(t, s.be2, "be1 is the replica", func(st pairstatus.Status) bool { return st.Replica == s.be1.Server })
 	s.awaitReplicated(t)
 }

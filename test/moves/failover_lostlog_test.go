@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/supervisor"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -28,13 +28,13 @@ func (s *relaySite) dieAfterLosing(t *testing.T, changes, late func()) {
 	changes()
 	changed := time.Now() // only the first marker after that is sure to count, because the comparison then contradicts them
 	restart(s.cyrusConf)
-	s.awaitLag(t, "a marker passes", func(l failover.Lag) bool { return l.Reached.After(changed) && l.BackendError == "" })
+	s.awaitLag(t, "a marker passes", func(l supervisor.Lag) bool { return l.Reached.After(changed) && l.BackendError == "" })
 	if late != nil {
 		restart("")
 		late()
 	}
 	s.be1.Kill()
-	s.awaitLag(t, "be1 is missed", func(l failover.Lag) bool { return l.BackendError != "" }) // which stores how far the markers have come
+	s.awaitLag(t, "be1 is missed", func(l supervisor.Lag) bool { return l.BackendError != "" }) // which stores how far the markers have come
 }
 
 func TestFailoverAfterNewOwnerWasLost(t *testing.T) {

@@ -5,7 +5,7 @@ package moves
 import (
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/supervisor"
 	"murder/internal/cyrustool"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
@@ -31,7 +31,7 @@ func TestReplicaWithoutMessageFiles(t *testing.T) {
 	s.awaitReplicated(t)
 
 	// Cyrus keeps running: after a restart, the files of mail as new as this would be repaired.
-	s.awaitLag(t, "the files have been checked", func(l failover.Lag) bool { return l.Unchecked == "" })
+	s.awaitLag(t, "the files have been checked", func(l supervisor.Lag) bool { return l.Unchecked == "" })
 	runScript(t, `find "$1/spool" -name '[0-9]*.' -delete`, s.be2.Dir())
 	returnSite{s.pairSite}.put(t, s.be1, "kim", "INBOX", "after")
 	s.awaitReplicated(t)

@@ -17,6 +17,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
@@ -86,11 +88,11 @@ func (s *replicaSite) inParallel(do func(users []string)) {
 	wg.Wait()
 }
 
-func (s *replicaSite) awaitStatus(t *testing.T, what string, wanted func(failover.Status) bool) (status failover.Status) {
+func (s *replicaSite) awaitStatus(t *testing.T, what string, wanted func(pairstatus.Status) bool) (status pairstatus.Status) {
 	t.Helper()
 	pairAwait(t, what, func() error {
-		list, err := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
-		list = slices.DeleteFunc(list, func(st failover.Status) bool { return st.Replica == "" && st.Job == nil }) // a successor
+		list, err := pairGet(t, s.pairSite, failover.ListPairs)
+		list = slices.DeleteFunc(list, func(st pairstatus.Status) bool { return st.Replica == "" && st.Job == nil }) // a successor
 		if err != nil || len(list) != 1 {
 			return fmt.Errorf("%+v: %w", list, err)
 		}
@@ -142,7 +144,7 @@ func (s *replicaSite) replicateAndFallBehind(t *testing.T) {
 		return cmp.Or(err, pairCheck(strings.Contains(strings.Join(r.Lines, ""), "MESSAGES 1"), r))
 	})
 	caughtUp := time.Now()
-	s.awaitStatus(t, "the replica is up to date", func(st failover.Status) bool {
+	s.awaitStatus(t, "the replica is up to date", func(st pairstatus.Status) bool {
 		return st.Lag != nil && st.Lag.Complete && st.Lag.Users == 0 && st.Lag.Reached.After(caughtUp) && st.Lag.Route == "direct"
 	})
 	s.wantFinding(t, "its replication is not fenced")
@@ -170,13 +172,13 @@ func (s *replicaSite) replicateAndFallBehind(t *testing.T) {
 		s.deliver(t, user, "late", 250)
 	}
 	stopped := time.Now()
-	s.awaitStatus(t, "the lag is shown", func(st failover.Status) bool { return s.showsLateMail(st.Lag) })
+	s.awaitStatus(t, "the lag is shown", func(st pairstatus.Status) bool { return s.showsLateMail(st.Lag) })
 	t.Logf("the lag was right %v after the last delivery", time.Since(stopped).Round(time.Millisecond))
 	s.ctl(t, "backup", "save", s.backup)
 }
 
 // showsLateMail reports whether the lag is exactly the late mail, including that in the shared mailbox.
-func (s *replicaSite) showsLateMail(lag *failover.Lag) bool {
+func (s *replicaSite) showsLateMail(lag *supervisor.Lag) bool {
 	return lag != nil && lag.Users == 4+len(s.behind) && lag.Messages == len(lateMail)+len(s.behind)
 }
 
@@ -240,10 +242,10 @@ func (s *replicaSite) checkFailover(t *testing.T) {
 	s.wantFailedOver(t)
 }
 
-func (s *replicaSite) awaitReturn(t *testing.T) failover.Status {
+func (s *replicaSite) awaitReturn(t *testing.T) pairstatus.Status {
 	t.Helper()
 	began, counts := time.Now(), map[int]bool{}
-	status := s.awaitStatus(t, "the return is done", func(st failover.Status) bool {
+	status := s.awaitStatus(t, "the return is done", func(st pairstatus.Status) bool {
 		if r := st.Job.Recovery; r != nil {
 			counts[r.Checked] = true
 		}
@@ -256,7 +258,7 @@ func (s *replicaSite) awaitReturn(t *testing.T) failover.Status {
 func (s *replicaSite) checkReturn(t *testing.T) {
 	s.ctl(t, "backend", "return", s.be1.Server, "--yes", "--detach")
 	if !s.be1.Running() {
-		s.awaitStatus(t, "be1 may start", func(st failover.Status) bool { return st.State == failover.StateReturned })
+		s.awaitStatus(t, "be1 may start", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 		noError(t, s.be1.Start())
 	}
 	first := s.awaitReturn(t).Job.Recovery
@@ -267,7 +269,7 @@ func (s *replicaSite) checkReturn(t *testing.T) {
 	noError(t, err)
 	s.ctl(t, "backend", "return", s.be1.Server, "--discard", "--yes", "--detach")
 	status := s.awaitReturn(t)
-	if r := status.Job.Recovery; r == nil || r.Messages+r.Mailboxes+r.Left != 0 || status.State != failover.StateActive {
+	if r := status.Job.Recovery; r == nil || r.Messages+r.Mailboxes+r.Left != 0 || status.State != pairstatus.StateActive {
 		t.Errorf("the second return: %+v, %+v", status, r)
 	}
 	// A sync_client that starts on be1 now changes nothing.
@@ -317,7 +319,7 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	noError(t, s.be1.Pause())
 	s.refused(t, "--is-off", "backend", "failover", s.be1.Server, "--yes")
 	s.refused(t, "slow or hung", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	lag := s.awaitStatus(t, "nothing is fenced", func(st failover.Status) bool { return st.State == failover.StateActive && st.Job == nil }).Lag
+	lag := s.awaitStatus(t, "nothing is fenced", func(st pairstatus.Status) bool { return st.State == pairstatus.StateActive && st.Job == nil }).Lag
 	if !s.showsLateMail(lag) {
 		t.Fatalf("the lag is %+v", lag)
 	}
@@ -375,7 +377,7 @@ func TestFailoverSurvivesCrashes(t *testing.T) {
 		asked, err := os.ReadFile(filepath.Join(dir, "asked"))
 		return cmp.Or(err, pairCheck(string(asked) == s.be1.Server+"\n", string(asked)))
 	})
-	worker := s.awaitStatus(t, "be1 is fenced", func(st failover.Status) bool { return st.State == failover.StateFenced }).Job.Worker
+	worker := s.awaitStatus(t, "be1 is fenced", func(st pairstatus.Status) bool { return st.State == pairstatus.StateFenced }).Job.Worker
 	noError(t, s.Kill(worker))
 	s.be1.Kill()
 	s.be2.Kill()
@@ -383,16 +385,16 @@ func TestFailoverSurvivesCrashes(t *testing.T) {
 	if worker == s.at {
 		s.at = "c2"
 	}
-	s.awaitStatus(t, "the job waits", func(st failover.Status) bool { return strings.Contains(st.Job.Error, "waiting for the replica") })
+	s.awaitStatus(t, "the job waits", func(st pairstatus.Status) bool { return strings.Contains(st.Job.Error, "waiting for the replica") })
 	s.deliver(t, "kim", "deferred", 451)
 	pairAwait(t, "the leader changes", func() error {
 		_, err := s.Murderctl(t.Context(), s.at, "cluster", "transfer")
 		return err
 	})
-	s.awaitStatus(t, "the new leader has the lag", func(st failover.Status) bool { return s.showsLateMail(st.Lag) })
+	s.awaitStatus(t, "the new leader has the lag", func(st pairstatus.Status) bool { return s.showsLateMail(st.Lag) })
 	noError(t, s.Start(worker))
 	noError(t, s.be2.Start())
-	s.awaitStatus(t, "the failover is done", func(st failover.Status) bool { return st.Job.State == "done" })
+	s.awaitStatus(t, "the failover is done", func(st pairstatus.Status) bool { return st.Job.State == "done" })
 	s.checkFailover(t)
 	s.checkReturn(t)
 }

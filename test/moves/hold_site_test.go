@@ -65,11 +65,11 @@ func deletesMail(args []string) bool {
 	return slices.Contains(args, "--discard") || slices.Contains(args, "delete-copy")
 }
 
-func pairGet[T any](t testing.TB, s *pairSite, path string) (T, error) {
+func pairGet[T any](t testing.TB, s *pairSite, e admin.Endpoint[admin.None, T]) (T, error) {
 	client, err := s.Admin(s.at)
 	noError(t, err)
 	defer client.Close()
-	return admin.Call[T](t.Context(), client, "GET", path, nil)
+	return e.Do(t.Context(), client)
 }
 
 // pairAwait polls until check returns nil.

@@ -47,7 +47,7 @@ func (s *pairSite) startMove(t *testing.T, user string, flags ...string) (p move
 func (s *pairSite) awaitMove(t *testing.T, p move.PlanStatus, what string, wanted func(move.Status) bool) (m move.Status) {
 	t.Helper()
 	pairAwait(t, "the move "+what, func() error {
-		now, err := pairGet[move.PlanStatus](t, s, fmt.Sprint("/v1/moves/", p.ID))
+		now, err := pairGet(t, s, move.GetPlan.At(fmt.Sprint(p.ID)))
 		if err != nil {
 			return err
 		}

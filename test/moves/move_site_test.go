@@ -171,7 +171,7 @@ func until(t *testing.T, what string, done func() bool) {
 func (s *moveSite) plan(id string) move.PlanStatus {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	p, _ := move.Client{Client: s.frontend}.Show(ctx, id, 1000)
+	p, _ := move.GetPlan.At(id).With("limit", "1000").Do(ctx, s.frontend)
 	return p
 }
 

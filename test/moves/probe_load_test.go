@@ -107,7 +107,7 @@ func TestSlowServiceStaysUsable(t *testing.T) {
 	awaitVerdict := func(want string) {
 		t.Helper()
 		pairAwait(t, "be1 is "+want, func() error {
-			list, err := pairGet[admin.BackendList](t, s.pairSite, "/v1/backends")
+			list, err := pairGet(t, s.pairSite, admin.ListBackends)
 			noError(t, err)
 			b := list.Backends[0]
 			return pairCheck(b.Verdict == want && b.State == admin.BackendUp && b.Health().Service("sieve").Reached == 2, b)

@@ -21,7 +21,7 @@ func TestAdviceAfterAProtectedBackendFails(t *testing.T) {
 	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	pairAwait(t, "be1 is no longer measured", func() error {
-		list, _ := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
+		list, _ := pairGet(t, s.pairSite, failover.ListPairs)
 		return pairCheck(len(list) > 0 && list[0].Lag == nil, list)
 	})
 	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")

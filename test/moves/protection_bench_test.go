@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -22,7 +23,7 @@ func BenchmarkProtection(b *testing.B) {
 		out, off := startProtectionBench(b, "", "prefer"), startProtectionBench(b, "", "off")
 		out.be2.Kill()
 		off.be2.Kill()
-		out.awaitStatus(b, func(st failover.Status) bool { return st.Protection.Status == "out" })
+		out.awaitStatus(b, func(st pairstatus.Status) bool { return st.Protection.Status == "out" })
 		compareRates(b, out, off)
 	})
 }
@@ -35,15 +36,15 @@ func startProtectionBench(b *testing.B, programs, mode string) *relaySite {
 	}
 
 	s.ctl(b, "backend", "replica", "sync", s.be1.Server, mode)
-	s.awaitStatus(b, func(st failover.Status) bool { return st.Protected || mode == "off" })
+	s.awaitStatus(b, func(st pairstatus.Status) bool { return st.Protected || mode == "off" })
 	noError(b, s.AwaitBackends(b.Context()))
 	return s
 }
 
-func (s *relaySite) awaitStatus(t testing.TB, wanted func(failover.Status) bool) {
+func (s *relaySite) awaitStatus(t testing.TB, wanted func(pairstatus.Status) bool) {
 	t.Helper()
 	pairAwait(t, "the pair has the status", func() error {
-		list, _ := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
+		list, _ := pairGet(t, s.pairSite, failover.ListPairs)
 		return pairCheck(slices.ContainsFunc(list, wanted), list)
 	})
 }

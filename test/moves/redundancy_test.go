@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/supervisor"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -58,7 +58,7 @@ func TestLostRedundancyIsAProblem(t *testing.T) {
 	noError(t, s.be1.Extend(s.imapdConf, ""))
 	noError(t, s.be1.Restart())
 	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
-	s.awaitLag(t, "an empty replica lacks one message", func(l failover.Lag) bool { return l.Messages == 1 })
+	s.awaitLag(t, "an empty replica lacks one message", func(l supervisor.Lag) bool { return l.Messages == 1 })
 }
 
 func TestReplicaWithAFailingSpool(t *testing.T) {
@@ -77,7 +77,7 @@ func TestReplicaWithAFailingSpool(t *testing.T) {
 		noError(t, os.Mkdir(dir, 0o555))
 		s.file(t, s.be1, "kim", "INBOX", c.id)
 
-		s.awaitLag(t, "Cyrus's reply is reported", func(l failover.Lag) bool { return strings.Contains(l.SpoolError, "Cyrus: ") })
+		s.awaitLag(t, "Cyrus's reply is reported", func(l supervisor.Lag) bool { return strings.Contains(l.SpoolError, "Cyrus: ") })
 		s.wantDoctor(t, s.be1.Server+noWorkingReplica+": the spool of "+s.be2.Server, c.advice)
 		if text := s.checked(t, s.be1); !strings.Contains(text, c.advice) || strings.Contains(text, "sync_client") {
 			t.Errorf("want advice on the spool only:\n%s", text)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/supervisor"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -62,9 +62,9 @@ func (s *restoreSite) wantRefused(t *testing.T, replicaState string) {
 	}
 }
 
-func (s *restoreSite) awaitRestored(t *testing.T) failover.Lag {
+func (s *restoreSite) awaitRestored(t *testing.T) supervisor.Lag {
 	t.Helper()
-	return s.awaitLag(t, "the restore is noticed", func(l failover.Lag) bool { return l.Restored && l.Stopped != "" })
+	return s.awaitLag(t, "the restore is noticed", func(l supervisor.Lag) bool { return l.Restored && l.Stopped != "" })
 }
 
 func TestRestoredBackendCannotOverwriteItsReplica(t *testing.T) {
@@ -176,7 +176,7 @@ func TestBackendWithAnEmptyConfigdirectoryIsRefused(t *testing.T) {
 	noError(t, s.be1.Mount(volume))
 	noError(t, s.be1.Start())
 	s.awaitReplicated(t)
-	s.awaitLag(t, "the problem has ended", func(l failover.Lag) bool { return !l.Restored && l.Stopped == "" })
+	s.awaitLag(t, "the problem has ended", func(l supervisor.Lag) bool { return !l.Restored && l.Stopped == "" })
 }
 
 func TestOperatorPrefersTheRestoredBackend(t *testing.T) {
@@ -190,7 +190,7 @@ func TestOperatorPrefersTheRestoredBackend(t *testing.T) {
 	before := s.replicaState(t)
 	s.restore(t)
 	noError(t, s.be1.Start())
-	s.awaitLag(t, "the newer mail is found", func(l failover.Lag) bool { return l.Restored && l.Ahead.Count == 3 })
+	s.awaitLag(t, "the newer mail is found", func(l supervisor.Lag) bool { return l.Restored && l.Ahead.Count == 3 })
 
 	wantText(t, set("--yes"), "sync_log: yes")
 	wantText(t, set("--force"), "at least 3 mailboxes: user.jane, user.jane.again, user.jane.new")

@@ -14,7 +14,9 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backup"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/cluster/pairs/replication"
+	"murder/cluster/pairs/supervisor"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/cyrus"
@@ -83,11 +85,11 @@ func startRelaySite(t testing.TB, h harness.Options, o cyrus.Options) *relaySite
 }
 
 // awaitLag returns the lag of the one declared replica when it is as wanted.
-func (s *pairSite) awaitLag(t testing.TB, what string, wanted func(failover.Lag) bool) (lag failover.Lag) {
+func (s *pairSite) awaitLag(t testing.TB, what string, wanted func(supervisor.Lag) bool) (lag supervisor.Lag) {
 	t.Helper()
 	pairAwait(t, what, func() error {
-		list, err := pairGet[[]failover.Status](t, s, failover.PathReplicas)
-		i := slices.IndexFunc(list, func(st failover.Status) bool { return st.Lag != nil })
+		list, err := pairGet(t, s, failover.ListPairs)
+		i := slices.IndexFunc(list, func(st pairstatus.Status) bool { return st.Lag != nil })
 		if err != nil || i < 0 {
 			return fmt.Errorf("%+v: %w", list, err)
 		}
@@ -101,7 +103,7 @@ func (s *pairSite) awaitLag(t testing.TB, what string, wanted func(failover.Lag)
 func (s *pairSite) awaitReplicated(t testing.TB) {
 	t.Helper()
 	now := time.Now()
-	s.awaitLag(t, "the replica has everything", func(l failover.Lag) bool { return l.Reached.After(now) })
+	s.awaitLag(t, "the replica has everything", func(l supervisor.Lag) bool { return l.Reached.After(now) })
 }
 
 // awaitRestoreRuledOut returns when users can leave be1 while its replica is down. The pair was declared before Cyrus started,

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/supervisor"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -130,7 +130,7 @@ func (s *relaySite) testStoppedSyncClient(t *testing.T) {
 	noError(t, s.be1.Extend(s.imapdConf, ""))
 	noError(t, s.be1.Restart())
 	stopped := time.Now()
-	if lag := s.awaitLag(t, "the lag grows", func(l failover.Lag) bool { return l.Measured.After(stopped.Add(5 * time.Second)) }); lag.Reached.After(stopped) || lag.Seconds < 5 {
+	if lag := s.awaitLag(t, "the lag grows", func(l supervisor.Lag) bool { return l.Measured.After(stopped.Add(5 * time.Second)) }); lag.Reached.After(stopped) || lag.Seconds < 5 {
 		t.Errorf("without sync_client: %#v", lag)
 	}
 	pairAwait(t, "a delivery is on the replica when it is acknowledged", func() error { // on a busy host the leader can be lost for a moment
@@ -207,13 +207,13 @@ func (s *relaySite) testNoLeader(t *testing.T) {
 // One coordinator learns of the fence. Another sleeps through the failover, with a command waiting in its socket.
 func (s *relaySite) testFence(t *testing.T) {
 	noError(t, s.be1.Stop())
-	last := s.awaitLag(t, "be1 is missed", func(l failover.Lag) bool { return l.BackendError != "" })
+	last := s.awaitLag(t, "be1 is missed", func(l supervisor.Lag) bool { return l.BackendError != "" })
 	s.AwaitEqual(t)
 	pairAwait(t, "the leader changes", func() error {
 		_, err := s.Murderctl(t.Context(), s.at, "cluster", "transfer")
 		return err
 	})
-	s.awaitLag(t, "the new leader has the point", func(l failover.Lag) bool {
+	s.awaitLag(t, "the new leader has the point", func(l supervisor.Lag) bool {
 		return !l.Complete && l.Reached.UnixMilli() == last.Reached.UnixMilli() && l.Seconds >= last.Seconds-1 && l.Seconds <= last.Seconds+1
 	})
 
@@ -267,7 +267,7 @@ func TestReplicaThatDiffers(t *testing.T) {
 	s.file(t, s.be1, "kim", "INBOX", "today")
 	s.awaitReplicated(t)
 	restart("", func() { noError(t, s.be1.Mount(backup)) })
-	s.awaitLag(t, "the restore is noticed", func(l failover.Lag) bool { return l.Restored })
+	s.awaitLag(t, "the restore is noticed", func(l supervisor.Lag) bool { return l.Restored })
 	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server, "--force", "--yes")
 	s.wantChecked(t, "has not received the latest changes", "sync_try_imap: no")
 
@@ -275,7 +275,7 @@ func TestReplicaThatDiffers(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "SETACL user.lee cyrus x", "DELETE user.lee", "CREATE user.lee", "DELETE notices")
 	s.as(t, s.rig.Node("be3"), "cyrus", "CREATE notices")
 	restart(s.cyrusConf, func() { noError(t, os.RemoveAll(filepath.Join(s.be1.Dir(), "conf", "sync"))) })
-	lag := s.awaitLag(t, "the differences are found", func(l failover.Lag) bool {
+	lag := s.awaitLag(t, "the differences are found", func(l supervisor.Lag) bool {
 		return l.Diverged.First == "user.lee" && l.Ahead.First == "user.kim, user.kim.today" && l.Stale.First == "notices"
 	})
 	if !strings.Contains(lag.String(), "unknown amount") {

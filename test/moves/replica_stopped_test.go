@@ -6,7 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -90,7 +91,7 @@ func TestAdviceOnSyncLogChannels(t *testing.T) {
 	}
 
 	restartWith(advice)
-	s.awaitLag(t, "markers arrive, and the unlogged change is missed", func(l failover.Lag) bool { return l.Stopped == "" && l.Diverged.Count > 0 })
+	s.awaitLag(t, "markers arrive, and the unlogged change is missed", func(l supervisor.Lag) bool { return l.Stopped == "" && l.Diverged.Count > 0 })
 	s.wantDoctor(t, "sync_client -L -A")
 	out, _ := s.Murderctl(t.Context(), s.at, "doctor") // it exits with 1
 	_, printed, _ := strings.Cut(string(out), "on "+s.be1.Server+", copy them: ")
@@ -108,13 +109,13 @@ func TestReplicationTurnedOnByAReload(t *testing.T) {
 	s := &replicaSite{pairSite: startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", "cluster.timing=wan"}},
 		cyrus.Options{Users: []string{}})}
 	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
-	s.awaitStatus(t, "a marker is written", func(st failover.Status) bool { return st.Lag != nil && !st.Lag.Measured.IsZero() })
+	s.awaitStatus(t, "a marker is written", func(st pairstatus.Status) bool { return st.Lag != nil && !st.Lag.Measured.IsZero() })
 
 	noError(t, s.be1.Configure(replicateToBe2...))
 	noError(t, s.be1.Reload())
 	t.Cleanup(s.be1.Daemon("sync_client", "-R", "-L"))
 
-	s.awaitStatus(t, "markers arrive", func(st failover.Status) bool {
+	s.awaitStatus(t, "markers arrive", func(st pairstatus.Status) bool {
 		return st.Lag != nil && st.Lag.Route == "direct" && st.Lag.Stopped == ""
 	})
 }

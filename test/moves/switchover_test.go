@@ -43,7 +43,7 @@ func (s *switchSite) watch(t *testing.T, job uint32, wanted func(switchover.Stat
 	at := *s.pairSite
 	at.at = "f1"
 	pairAwait(t, "the switchover gets on", func() error {
-		list, err := pairGet[[]switchover.Status](t, &at, switchover.Path)
+		list, err := pairGet(t, &at, switchover.List)
 		i := slices.IndexFunc(list, func(st switchover.Status) bool { return st.Job == job })
 		if err != nil || i < 0 {
 			return fmt.Errorf("%+v: %w", list, err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -30,8 +31,8 @@ func startModeSite(t *testing.T, coordinators int, mode string, conf ...string) 
 func (s modeSite) awaitSync(t testing.TB, n *cyrus.Node, want string) {
 	t.Helper()
 	pairAwait(t, n.Name+" is "+want, func() error {
-		list, _ := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
-		return pairCheck(slices.ContainsFunc(list, func(st failover.Status) bool {
+		list, _ := pairGet(t, s.pairSite, failover.ListPairs)
+		return pairCheck(slices.ContainsFunc(list, func(st pairstatus.Status) bool {
 			return st.Backend == n.Server && strings.HasPrefix(st.DescribeSync(), want)
 		}), list)
 	})

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -69,7 +69,7 @@ func TestMailWaitsWithoutQuorumAndWitness(t *testing.T) {
 	// Nothing was acknowledged, so the pair is still protected, and needs no comparison before it fails over.
 	s.be1.Kill()
 	noError(t, s.StartAll([]string{"a2", "c2", "c3"}))
-	s.status(t, s.be1, "it has failed over", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	s.status(t, s.be1, "it has failed over", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 	s.awaitStatusText(t, nothingMissing)
 
 	noError(t, s.be1.Start())

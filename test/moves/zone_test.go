@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -77,7 +77,7 @@ func (s *zoneSite) awaitReplicas(t *testing.T, backends ...*cyrus.Node) {
 	t.Helper()
 	now := time.Now()
 	for _, n := range backends {
-		s.status(t, n, "its replica has everything", func(st failover.Status) bool { return st.Lag != nil && st.Lag.Reached.After(now) })
+		s.status(t, n, "its replica has everything", func(st pairstatus.Status) bool { return st.Lag != nil && st.Lag.Reached.After(now) })
 	}
 }
 
@@ -145,7 +145,7 @@ func (s *zoneSite) loseAndReturn(t *testing.T) {
 	// The power switches are gone too, so the first attempt hangs.
 	noError(t, os.WriteFile(filepath.Join(s.dir, "fence"), []byte("#!/bin/sh\nexec sleep 600\n"), 0o700))
 	s.run(t, false, "fail-over --zone north --yes --detach")
-	s.status(t, s.be1, "be1 is fenced", func(st failover.Status) bool { return st.State == failover.StateFenced })
+	s.status(t, s.be1, "be1 is fenced", func(st pairstatus.Status) bool { return st.State == pairstatus.StateFenced })
 	wantText(t, s.run(t, false, "fail-over --zone north --is-off --yes"), "not complete for be5.rig.test:")
 	s.wantRepeatChangesNothing(t, deferring)
 	if deferring != nil {
@@ -158,7 +158,7 @@ func (s *zoneSite) loseAndReturn(t *testing.T) {
 	}
 	s.run(t, true, "return --zone north --rejoin --yes --detach")
 	for _, n := range []*cyrus.Node{s.be1, s.be3} {
-		s.status(t, n, "it may start", func(st failover.Status) bool { return st.State == failover.StateReturned })
+		s.status(t, n, "it may start", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
 	}
 	for _, n := range backends {
 		noError(t, n.Start())

@@ -89,7 +89,7 @@ func TestOnlyABackendTokenYieldsPasswords(t *testing.T) {
 	frontend, err := c.Admin("f1")
 	must(err)
 	defer frontend.Close()
-	site, err := api.Call[json.RawMessage](ctx, frontend, "GET", enroll.PathSite+"?server=new", nil)
+	site, err := enroll.GetSite.With("server", "new").Undecoded().Do(ctx, frontend)
 	if err != nil || strings.Contains(string(site), "password") || strings.Contains(c.Logs(1000), "adminsecret") {
 		t.Errorf("a password is in the logs, or the frontend has received %s, %v", site, err)
 	}

@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -199,7 +198,7 @@ func TestDebugWithoutQuorum(t *testing.T) {
 	client, err := api.NewClient(s.Env("F1_ADMIN"), nil)
 	s.must(err)
 	defer client.Close()
-	_, err = api.Call[api.DebugFile](t.Context(), client, http.MethodGet, api.PathDebug+"/c1/settings.toml", nil)
+	_, err = api.GetDebugFile.At("c1").At("settings.toml").Do(t.Context(), client)
 	if err == nil || !strings.Contains(err.Error(), "only coordinators") {
 		t.Errorf("%s: a frontend asked for a coordinator's settings: %v", safety.Violation, err)
 	}

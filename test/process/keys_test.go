@@ -123,7 +123,7 @@ func reach(t *testing.T, ctx context.Context, c *harness.Cluster, id, step strin
 	}
 	defer client.Close()
 	await(t, ctx, "step "+step, func() error {
-		k, err := client.RotateKeys(ctx, adminapi.RotateRequest{Begin: step == "trust"})
+		k, err := adminapi.RotateKeys.Call(ctx, client, adminapi.RotateRequest{Begin: step == "trust"})
 		if err == nil && k.Step != step {
 			err = fmt.Errorf("%+v", k)
 		}

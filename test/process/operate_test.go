@@ -322,7 +322,7 @@ func TestFolderForMessages(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	await(t, ctx, "a node that is not ready", func() error {
-		h, err := client.Health(ctx, "/readyz")
+		h, err := adminapi.CheckReady.Do(ctx, client)
 		if err != nil || h.OK || !strings.Contains(fmt.Sprint(h.Checks), folder) {
 			return fmt.Errorf("%+v, %w", h, err)
 		}

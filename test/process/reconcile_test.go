@@ -32,7 +32,7 @@ func TestNoReconciliation(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer client.Close()
-			if r, err := reconcile.Run(t.Context(), client, "be.test"); err != nil || !strings.Contains(r.Skipped, c.skipped) {
+			if r, err := reconcile.Run.Call(t.Context(), client, reconcile.RoundRequest{Server: "be.test"}); err != nil || !strings.Contains(r.Skipped, c.skipped) {
 				t.Errorf("round: %+v, %v", r, err)
 			}
 			out, _ := cluster.Murderctl(t.Context(), "c1", "doctor") // exits 1: there is one coordinator

@@ -3,6 +3,7 @@ package process
 import (
 	"testing"
 
+	adminapi "murder/cluster/admin"
 	"murder/test/kit/harness"
 )
 
@@ -16,7 +17,7 @@ func TestRollingRestartWaitsForASpareVoter(t *testing.T) {
 	refuses := func(reason string) {
 		t.Helper()
 		c.AwaitOutput(t, "c1", "wait --for ready,voter --timeout 500ms", "timed out", reason)
-		if h, err := client.Health(t.Context(), "/readyz?voter"); err != nil || h.OK {
+		if h, err := adminapi.CheckReady.WithFlag("voter", true).Do(t.Context(), client); err != nil || h.OK {
 			t.Fatalf("/readyz?voter: %+v, %v; want %q", h, err, reason)
 		}
 	}

@@ -47,7 +47,7 @@ func (s *site) testClosed(t *testing.T) {
 		{name: "no longer readable", before: as("reader"), during: do("SETACL FOLDER anyone l"), after: at("NOOP", "[UNAVAILABLE]", "mailbox")},
 		{name: "now read-only", before: as("reader"), during: do("SETACL FOLDER anyone lr"), after: at("NOOP", "[UNAVAILABLE]", "mailbox")},
 		{name: "account removed", before: as("removed"), during: func(_ *folder, t testing.TB) { s.removeAccount(t, "removed") },
-			after: at("NOOP", "This account", "account")},
+			after: func(_ *testing.T, _ *folder, c *client) { c.seen = nil; c.wantClosed("[UNAVAILABLE] the credential") }},
 		{name: "account locked", before: as("locked"), during: func(_ *folder, t testing.TB) { s.ctl(t, "c1", "user", "lock", "locked", "--reason", "test") },
 			after: func(_ *testing.T, _ *folder, c *client) { c.send("NOOP"); c.wantClosed("") }},
 		{name: "cyr_deny", before: as("denied"), during: func(_ *folder, t testing.TB) {
@@ -148,7 +148,7 @@ func (s *site) awaitDetached(t testing.TB, folders ...*folder) {
 	check(t, err)
 	defer conn.Close()
 	until(t, "the detachment", func() bool {
-		list, err := conn.Sessions(t.Context(), "")
+		list, err := admin.ListSessions.Do(t.Context(), conn)
 		check(t, err)
 		for _, session := range list.Sessions {
 			for _, f := range folders {

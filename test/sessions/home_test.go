@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/test/kit/imapline"
 )
 
@@ -116,7 +117,7 @@ func (s *site) awaitCommands(t *testing.T, count int) {
 	defer conn.Close()
 
 	until(t, "all commands wait", func() bool {
-		list, err := conn.Sessions(t.Context(), "")
+		list, err := admin.ListSessions.Do(t.Context(), conn)
 		check(t, err)
 
 		waiting := 0

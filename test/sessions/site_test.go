@@ -194,14 +194,13 @@ func (s *site) move(t testing.TB) {
 	conn, err := s.Admin("c1")
 	check(t, err)
 	defer conn.Close()
-	client := move.Client{Client: conn}
-	preview, err := client.Preview(t.Context(), move.Query{Users: []string{owner}, To: s.nodes[s.at].Server})
+	preview, err := move.PreviewPlan.Call(t.Context(), conn, move.Query{Users: []string{owner}, To: s.nodes[s.at].Server})
 	check(t, err)
-	plan, err := client.Submit(t.Context(), move.Submission{Options: move.Options{Title: preview.Title, By: "test", Now: true},
+	plan, err := move.SubmitPlan.Call(t.Context(), conn, move.Submission{Options: move.Options{Title: preview.Title, By: "test", Now: true},
 		Moves: []move.Request{preview.Moves[0].Request}})
 	check(t, err)
 	until(t, "the move", func() bool {
-		plan, err = client.Show(t.Context(), fmt.Sprint(plan.ID), 1)
+		plan, err = move.GetPlan.At(fmt.Sprint(plan.ID)).With("limit", "1").Do(t.Context(), conn)
 		check(t, err)
 		return plan.Finished()
 	})

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/fsm"
 	"murder/test/kit/manual"
 )
@@ -42,7 +42,7 @@ func (s *site) destroyBackend() {
 func (s *site) awaitProtected() {
 	s.t.Helper()
 	s.await(func() error {
-		list, err := ctlJSON[[]failover.Status](s, "backend", "replica", "list")
+		list, err := ctlJSON[[]pairstatus.Status](s, "backend", "replica", "list")
 		for _, pair := range list {
 			if pair.Backend == "be1" && pair.Sync == fsm.SyncPrefer && pair.Protected {
 				return nil

@@ -170,6 +170,7 @@ func ask(t *testing.T, client *http.Client, method, path, body string) *http.Res
 	if err != nil {
 		t.Fatal(err)
 	}
+	checkResponse(t, resp)
 	return resp
 }
 

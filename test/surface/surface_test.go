@@ -46,6 +46,7 @@ func TestNothingIsGone(t *testing.T) {
 	offered = append(offered, outputs(t, c)...)
 	offered = append(offered, routes(t, c, requests(t, bin, promised))...)
 	offered = append(offered, capabilities(t, c)...)
+	askCoordinator(t, clientOf("unix", c.Env("C1_ADMIN")))
 
 	if *write {
 		all := append(promised, offered...)

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/admin"
 	"murder/cluster/pairs/switchover"
 	"murder/fsm"
 	"murder/test/cyrus"
@@ -154,7 +153,7 @@ func recordState(t *testing.T, c *harness.Cluster, dir string) {
 	client, err := c.Admin("c1")
 	must(t, err)
 	defer client.Close()
-	switchovers, err := admin.Call[json.RawMessage](t.Context(), client, "GET", switchover.Path, nil)
+	switchovers, err := switchover.List.Undecoded().Do(t.Context(), client)
 	must(t, err)
 	for name, data := range map[string][]byte{switchoverFile: switchovers, locksFile: ctl(t, c, listLocks), auditFile: ctl(t, c, listAudit)} {
 		must(t, os.WriteFile(filepath.Join(dir, name), data, 0o644))

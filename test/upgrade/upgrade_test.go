@@ -259,15 +259,21 @@ func TestCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	demote := func(ctx context.Context, node string) error { return client.Demote(ctx, node) }
-	promote := func(ctx context.Context, node string) error { return client.Promote(ctx, node, false) }
+	demote := func(ctx context.Context, node string) error {
+		_, err := admin.DemoteNode.At(node).Do(ctx, client)
+		return err
+	}
+	promote := func(ctx context.Context, node string) error {
+		_, err := admin.PromoteNode.At(node).Do(ctx, client)
+		return err
+	}
 	for _, change := range []func(context.Context, string) error{demote, promote} {
 		var err error
 		for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 			if err = change(t.Context(), "c2"); err == nil {
 				break // before that it leads, or has not caught up
 			}
-			client.Transfer(t.Context(), "c1")
+			admin.TransferLeader.Call(t.Context(), client, admin.TransferRequest{To: "c1"})
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -398,7 +404,7 @@ func mustRefuse(t *testing.T, c *harness.Cluster) {
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if _, err := client.Finalize(ctx); err == nil || !strings.Contains(err.Error(), older) {
+	if _, err := admin.FinalizeVersion.Do(ctx, client); err == nil || !strings.Contains(err.Error(), older) {
 		t.Errorf("finalized with nodes of both versions: %v", err)
 	}
 }

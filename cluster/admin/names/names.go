@@ -4,7 +4,6 @@ package names
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -136,29 +135,27 @@ type Config struct {
 
 // Routes is the package's part of the admin API.
 func Routes(cfg Config) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: admin.PathNames, Access: admin.AccessAdmin, ReadOnly: true,
-		Summary: "Convert names of backends and mailboxes, as people type them, to those that the other routes take."},
-		func(_ context.Context, _ *http.Request, typed admin.TypedNames) (out admin.TypedNames, _ error) {
-			v, known := cfg.State(), cfg.Backends()
-			if slices.ContainsFunc(typed.Backends, func(name string) bool { return !slices.Contains(known, mbox.Server(name)) }) {
-				for c := range v.Conflicts { // a claimant need not hold anything
-					if !slices.Contains(known, c.Claimant) {
-						known = append(known, c.Claimant)
-					}
+	return []admin.Route{admin.ResolveNames.Handle(func(_ context.Context, typed admin.TypedNames) (out admin.TypedNames, _ error) {
+		v, known := cfg.State(), cfg.Backends()
+		if slices.ContainsFunc(typed.Backends, func(name string) bool { return !slices.Contains(known, mbox.Server(name)) }) {
+			for c := range v.Conflicts { // a claimant need not hold anything
+				if !slices.Contains(known, c.Claimant) {
+					known = append(known, c.Claimant)
 				}
 			}
-			for _, text := range typed.Backends {
-				name, _ := Backend(v, known, text)
-				out.Backends = append(out.Backends, string(name))
+		}
+		for _, text := range typed.Backends {
+			name, _ := Backend(v, known, text)
+			out.Backends = append(out.Backends, string(name))
+		}
+		out.Ambiguous = make(map[string]string)
+		for _, text := range typed.Mailboxes {
+			name, err := record(v, cfg.Namespace(), text[:min(len(text), mbox.MaxNameLen+1)], typed.Users)
+			out.Mailboxes = append(out.Mailboxes, string(name))
+			if err != nil {
+				out.Ambiguous[text] = err.Error()
 			}
-			out.Ambiguous = make(map[string]string)
-			for _, text := range typed.Mailboxes {
-				name, err := record(v, cfg.Namespace(), text[:min(len(text), mbox.MaxNameLen+1)], typed.Users)
-				out.Mailboxes = append(out.Mailboxes, string(name))
-				if err != nil {
-					out.Ambiguous[text] = err.Error()
-				}
-			}
-			return out, nil
-		})}
+		}
+		return out, nil
+	})}
 }

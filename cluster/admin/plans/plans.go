@@ -20,7 +20,6 @@ import (
 const (
 	lifetime = time.Hour
 	maxPlans = 250_000 // enough to preview every possible conflict one by one
-	path     = "/v1/plans"
 )
 
 // Steps in the life of a plan.
@@ -63,19 +62,20 @@ type entry struct {
 	refused bool // it was shown by a failed Check
 }
 
+// report is the endpoint of Report.
+var report = admin.Endpoint[PlanRequest, PlanVerdict]{Method: "POST", Path: "/v1/plans", ReadOnly: true, Access: admin.AccessAdmin,
+	Summary: "Cache the digest of a plan for an hour (step `show`), compare it before applying (`check`), or drop it (`done`)."}
+
 // Routes is the cache's part of the admin API.
 func Routes(c *Cache) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: path, ReadOnly: true, Access: admin.AccessAdmin,
-		Summary: "Cache the digest of a plan for an hour (step `show`), compare it before applying (`check`), or drop it (`done`)."},
-		func(ctx context.Context, _ *http.Request, req PlanRequest) (PlanVerdict, error) {
-			req.By = admin.CallerOf(ctx).Operator(req.By)
-			return c.step(req, time.Now())
-		})}
+	return []admin.Route{report.Handle(func(_ context.Context, req PlanRequest) (PlanVerdict, error) {
+		return c.step(req, time.Now())
+	})}
 }
 
 // Report sends one step of a plan to a node.
 func Report(ctx context.Context, client *admin.Client, step, operator string, p admin.Plan) (PlanVerdict, error) {
-	return admin.Call[PlanVerdict](ctx, client, http.MethodPost, path,
+	return report.Call(ctx, client,
 		PlanRequest{Step: step, By: operator, Command: p.Command, Subject: p.Subject, Digest: p.Digest(), AsOf: p.AsOf})
 }
 

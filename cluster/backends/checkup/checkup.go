@@ -4,7 +4,6 @@ package checkup
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/backends/health"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -23,11 +23,13 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callCheck     = "backend-check"
-	callInventory = "backend-check-inventory"
-	callTest      = "backend-check-test"
+var (
+	callCheck     = service.Method[CheckRequest, CheckReport]{Name: "backend-check", Access: service.AnyMember}
+	callInventory = service.Method[CheckRequest, inventory]{Name: "backend-check-inventory", Access: service.Coordinators}
+	callTest      = service.Method[testRequest, testReply]{Name: "backend-check-test", Access: service.Coordinators, NotToAgents: true}
+)
 
+const (
 	atOnce      = 8               // backends
 	testTimeout = 4 * time.Minute // for about 20 logins, each of which can be slow
 	leaderWait  = 2 * time.Second
@@ -58,27 +60,29 @@ type Service struct {
 	cfg   Config
 	admin backends.Admin
 
-	mu        sync.Mutex
-	watched   map[mbox.Server]watched
-	kept      map[mbox.Server]*kept
-	schedules map[mbox.Server]*schedule
+	mu       sync.Mutex
+	watched  map[mbox.Server]watched
+	kept     map[mbox.Server]*kept
+	tests    health.Probe[mbox.Server, *Frontend, schedule]
+	optional health.Probe[mbox.Server, *Frontend, struct{}]
 }
 
 // Register adds the service to a node.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachReturned)
-	s.watched, s.kept, s.schedules = make(map[mbox.Server]watched), make(map[mbox.Server]*kept), make(map[mbox.Server]*schedule)
-	h.Register(service.Service{Name: "checkup", Run: s.watch, Findings: s.findings, Describe: s.describeLogins, Calls: []service.Call{
-		service.Handle(callCheck, service.AnyMember, func(ctx context.Context, _ identity.Member, req CheckRequest) (CheckReport, error) {
+	s.watched, s.kept = make(map[mbox.Server]watched), make(map[mbox.Server]*kept)
+	s.registerProbes()
+	h.Register(service.Service{Name: "checkup", Findings: s.findings, Describe: s.describeLogins, Calls: []service.Call{
+		callCheck.Handle(func(ctx context.Context, _ identity.Member, req CheckRequest) (CheckReport, error) {
 			return s.coordinate(ctx, req)
 		}),
-		service.Handle(callInventory, service.Coordinators, func(_ context.Context, _ identity.Member, req CheckRequest) (inventory, error) {
+		callInventory.Handle(func(_ context.Context, _ identity.Member, req CheckRequest) (inventory, error) {
 			s.forget(mbox.Server(req.Server))
 			f := s.cfg.Frontend()
 			return inventory{Names: s.names(), Frontend: f != nil && len(f.Services) > 0, Logins: s.cfg.Logins()}, nil
 		}),
-		service.Handle(callTest, service.Coordinators, s.test).NotToAgents(),
-		service.Handle(callAgain, service.Relayed, s.again).NotToAgents(),
+		callTest.Handle(s.test),
+		callAgain.Handle(s.again),
 	}})
 }
 
@@ -147,17 +151,19 @@ func (b *CheckedBackend) addReplica(replica CheckedBackend) {
 	}
 }
 
+// Check is the endpoint of Routes.
+var Check = admin.Endpoint[CheckRequest, CheckReport]{Method: "POST", Path: "/v1/backend-checks", ReadOnly: true, Access: admin.AccessAdmin, Timeout: time.Hour,
+	Summary: "Test one backend, or all, from every frontend, and return the lines to change for each problem."}
+
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: "/v1/backend-checks", ReadOnly: true, Access: admin.AccessAdmin, Timeout: time.Hour,
-		Summary: "Test one backend, or all, from every frontend, and return the lines to change for each problem."},
-		func(ctx context.Context, _ *http.Request, req CheckRequest) (CheckReport, error) {
-			report, err := s.check(ctx, req)
-			if err == nil && req.Server != "" && len(report.Backends) == 0 {
-				err = s.notChecked(req.Server)
-			}
-			return report, err
-		})}
+	return []admin.Route{Check.Handle(func(ctx context.Context, req CheckRequest) (CheckReport, error) {
+		report, err := s.check(ctx, req)
+		if err == nil && req.Server != "" && len(report.Backends) == 0 {
+			err = s.notChecked(req.Server)
+		}
+		return report, err
+	})}
 }
 
 func (s *Service) notChecked(server string) error {
@@ -196,8 +202,7 @@ func (s *Service) checkAtLeader(ctx context.Context, req CheckRequest) (report C
 		return report, err
 	}
 
-	err = leader.Call(ctx, callCheck, req, &report)
-	return report, err
+	return callCheck.OnLink(ctx, leader, req)
 }
 
 // checkForAgent retries across an election, because an agent has no logins to test anything with.
@@ -227,26 +232,18 @@ type inventory struct {
 
 func (s *Service) coordinate(ctx context.Context, req CheckRequest) (CheckReport, error) {
 	report := CheckReport{Backends: []CheckedBackend{}, Missing: make(map[string]string)}
-	replies, err := s.host.AskAll(ctx, callInventory, req)
-	if err != nil {
-		return report, err
-	}
 	var names []mbox.Server
 	var frontends []string
 	var logins []Login
-	for _, r := range replies {
-		var inv inventory
-		if r.Err == nil {
-			r.Err = json.Unmarshal(r.Body, &inv)
-		}
-		node, _ := s.host.State().Node(r.Node)
+	for _, r := range callInventory.AskAll(ctx, s.host, req) {
+		node, inv := r.Node, r.Out
 		if node.Role == fsm.RoleAgent { // it must not choose where frontends log in
 			inv = inventory{Logins: inv.Logins}
 		}
 		if r.Err != nil {
-			report.Missing[r.Node] = r.Err.Error()
+			report.Missing[node.ID] = r.Err.Error()
 		} else if inv.Frontend {
-			frontends = append(frontends, r.Node)
+			frontends = append(frontends, node.ID)
 		}
 		names = append(names, inv.Names...)
 		logins = append(logins, locateLogins(ctx, s.host.Network, node, inv.Logins)...)
@@ -305,9 +302,8 @@ func (s *Service) checkOne(ctx context.Context, server mbox.Server, basic bool, 
 	asAdmin, spool, confirmed := s.testAsAdmin(ctx, server, basic)
 	replies, errs := make([]testReply, len(frontends)), make([]error, len(frontends))
 	inParallel(len(frontends), func(i int) {
-		node, _ := s.host.State().Node(frontends[i])
 		req := testRequest{Server: server, Admin: confirmed, Moves: confirmed == "" && i == 0, Basic: basic}
-		errs[i] = s.host.Call(ctx, frontends[i], node.Address, callTest, req, &replies[i])
+		replies[i], errs[i] = callTest.Call(ctx, s.host, s.host.Node(frontends[i]), req)
 	})
 
 	b := CheckedBackend{Server: string(server)}

@@ -32,6 +32,9 @@ type Login struct {
 	Servers  []mbox.Server `json:"servers,omitempty"` // that it belongs to, if that is known
 	Refusal  string        `json:"refusal,omitempty"` // "" if it succeeded
 	Age      time.Duration `json:"age"`
+	// Two refusals of a right password. 0.6.0 does not mark them: see markOldRefusal.
+	Fenced       bool `json:"fenced,omitempty"`
+	Unauthorized bool `json:"unauthorized,omitempty"`
 
 	atAgent bool // from loopback, so from the agent's own backend
 }
@@ -44,11 +47,19 @@ func markAgentLogins(node fsm.Node, logins []Login) []Login {
 	return logins
 }
 
+// markOldRefusal reads the words of 0.6.0. Otherwise the operator would be told to change a password that is right.
+func markOldRefusal(l Login) Login {
+	l.Fenced = l.Fenced || strings.Contains(l.Refusal, "fenced after a failover")
+	l.Unauthorized = l.Unauthorized || l.Refusal == "not authorized"
+	return l
+}
+
 // locateLogins returns a node's logins. One at an agent that belongs to no backend gets the addresses of the agent's host
 // instead of loopback, so that judgeLogins finds the backend.
 func locateLogins(ctx context.Context, on *network.Network, node fsm.Node, logins []Login) (located []Login) {
 	host, _, _ := net.SplitHostPort(node.Address)
 	for _, l := range markAgentLogins(node, logins) {
+		l = markOldRefusal(l)
 		if !l.atAgent || len(l.Servers) > 0 {
 			located = append(located, l)
 			continue
@@ -98,7 +109,7 @@ func judgeLogins(server mbox.Server, addresses []netip.Addr, logins []Login) bac
 			admin.CyrusCommand("ctl_mboxlist", "-m -w")
 	case last.Refusal == "":
 		r.Status, r.Detail = backendcheck.OK, fmt.Sprintf("%q logged in %s ago", last.Identity, last.Age.Round(time.Second))
-	case strings.Contains(last.Refusal, "fenced after a failover"): // its password was right, and the fence has its own finding
+	case last.Fenced: // the fence has its own finding
 		r.Status, r.Detail = backendcheck.Skipped, last.Refusal
 	default:
 		return refusal(last)
@@ -119,7 +130,7 @@ func refusal(l Login) backendcheck.Result {
 	case !l.Known:
 		fix.Lines = []string{"mupdate_authname: IDENTITY", "mupdate_username: IDENTITY"}
 		fix.Note = "that identity does not exist: use the one created for this backend" + retry
-	case l.Refusal == "not authorized":
+	case l.Unauthorized:
 		fix.Lines, fix.Note = []string{"mupdate_username: " + l.Identity}, "it must equal mupdate_authname"+retry
 	}
 	r.Fixes = []backendcheck.Fix{fix}

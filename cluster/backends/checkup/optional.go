@@ -1,9 +1,11 @@
 package checkup
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"murder/cluster/backends/health"
 	"murder/internal/backend"
 	"murder/internal/mbox"
 )
@@ -24,16 +26,22 @@ func (s situation) optional() (working []backend.Service) {
 	return working
 }
 
-// optionalDue returns the services to test now.
-func (p *schedule) optionalDue(s situation, now time.Time) []backend.Service {
-	if p.optionalRunning || !s.routine || !s.lookout.Self || !s.last.glance || s.last.down || now.Sub(p.optionalBegan) < optionalEvery {
-		return nil
-	}
-	return s.optional()
+// optionalDue reports whether to test them now.
+func (s situation) optionalDue(now time.Time) bool {
+	watching := s.routine && s.lookout.Self && s.last.glance && !s.last.down
+	return watching && now.Sub(cmp.Or(s.turn.Began, s.turn.Added)) >= optionalEvery && len(s.optional()) > 0
+}
+
+func (s *Service) optionalDue(server mbox.Server, f *Frontend, slot *health.Slot[struct{}]) bool {
+	return s.situation(server, f, slot.Turn).optionalDue(time.Now())
 }
 
 // tryOptional leaves the verdict on a failure to a whole test.
-func (s *Service) tryOptional(ctx context.Context, f *Frontend, server mbox.Server, plan *schedule, services []backend.Service) {
+func (s *Service) tryOptional(ctx context.Context, server mbox.Server, f *Frontend, slot *health.Slot[struct{}]) {
+	s.mu.Lock()
+	services := s.situation(server, f, slot.Turn).optional()
+	s.mu.Unlock()
+
 	target := s.target(f, server)
 	target.Quiet = true
 	inParallel(len(services), func(i int) {
@@ -43,10 +51,8 @@ func (s *Service) tryOptional(ctx context.Context, f *Frontend, server mbox.Serv
 
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		plan.again = time.Now()
+		if tests := s.tests.Slots[server]; tests != nil {
+			tests.State.again = time.Now()
+		}
 	})
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	plan.optionalRunning = false
 }

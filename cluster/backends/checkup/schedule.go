@@ -32,6 +32,7 @@ const (
 
 // situation is what decides when a backend is tested.
 type situation struct {
+	turn    health.Turn
 	last    watched
 	states  []backend.State
 	login   login
@@ -41,10 +42,12 @@ type situation struct {
 
 // schedule is what the background task knows about a backend between two tests.
 type schedule struct {
-	running bool
-	began   time.Time // the latest test or glance
-	again   time.Time // when to test out of turn, zero for never
-	pace    float64   // shortens the routine interval, so that frontends drift apart
+	again time.Time // when to test out of turn, zero for never
+	// next is the latest test that was due. It does not change while that runs.
+	next struct {
+		kind             testKind
+		asSelf, announce bool
+	}
 
 	clientFailed bool // so the other frontends should hear what the test finds
 	// glancePause doubles while clients keep raising suspicions, as a user does whom the backend denies.
@@ -52,9 +55,6 @@ type schedule struct {
 
 	// needsUser means that a glance cannot use the identity's own session.
 	needsUser bool
-
-	optionalRunning bool
-	optionalBegan   time.Time
 
 	// These are of the latest tick.
 	outage, failing bool
@@ -80,7 +80,7 @@ func (p *schedule) notice(s situation, now time.Time) {
 		outage = outage || st.Down()
 		loginFails = loginFails || st.Shut() || st.Faulty()
 		problem = problem || st.Problem.Reason != ""
-		suspect = suspect || st.SuspectAt.After(p.began)
+		suspect = suspect || st.SuspectAt.After(s.turn.Began)
 	}
 	failing := loginFails || problem
 
@@ -90,20 +90,20 @@ func (p *schedule) notice(s situation, now time.Time) {
 	case p.outage && !outage && (failing || s.last.down):
 		p.again = now.Add(s.lookout.Spread)
 	case loginFails && !p.failing:
-		p.again = p.began.Add(minPause)
+		p.again = s.turn.Began.Add(minPause)
 	}
-	p.clientFailed = loginFails || suspect || p.clientFailed && (p.running || len(s.last.suspects) > 0)
+	p.clientFailed = loginFails || suspect || p.clientFailed && (s.turn.Running > 0 || len(s.last.suspects) > 0)
 	p.outage, p.failing, p.suspect, p.login = outage, failing, suspect, s.login
 }
 
 // due returns the test that should start now.
 func (p *schedule) due(s situation, now time.Time) testKind {
-	sinceWhole, sinceAny := now.Sub(s.last.at), now.Sub(p.began)
-	routineEvery := time.Duration(p.pace * float64(watchEvery) * float64(max(s.lookout.Frontends, 1)))
+	sinceWhole, sinceAny := now.Sub(s.last.at), now.Sub(s.turn.Began)
+	routineEvery := s.turn.Shorten(watchEvery * time.Duration(max(s.lookout.Frontends, 1)))
 	imapDown := slices.ContainsFunc(s.states, func(st backend.State) bool { return st.Service == backend.IMAP && st.Down() })
 
 	switch {
-	case p.running:
+	case s.turn.Running > 0:
 		return noTest
 	case !p.again.IsZero() && !p.again.After(now),
 		s.last.interval <= retryMax && sinceWhole >= s.last.interval,
@@ -124,15 +124,15 @@ func (p *schedule) asSelf(s situation) bool {
 	return !p.needsUser && !p.suspect && slices.Contains(s.optional(), backend.Sieve)
 }
 
-func (p *schedule) start(test testKind, now time.Time) {
+func (p *schedule) start(test testKind, s situation, now time.Time) {
+	p.next.kind, p.next.asSelf, p.next.announce = test, p.asSelf(s), s.lookout.Self || p.clientFailed
 	if test == wholeTest && !p.again.IsZero() { // the configuration may have changed
 		p.again, p.needsUser = time.Time{}, false
 	}
-	if !p.suspect || now.Sub(p.began) >= glanceEvery {
+	if !p.suspect || now.Sub(s.turn.Began) >= glanceEvery {
 		p.glancePause = 0
 	}
 	if p.suspect {
 		p.glancePause = min(max(2*p.glancePause, minPause), retryMax)
 	}
-	p.running, p.began = true, now
 }

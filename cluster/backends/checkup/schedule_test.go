@@ -1,7 +1,9 @@
 package checkup
 
 import (
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"murder/cluster/backends/health"
@@ -27,12 +29,36 @@ func TestWhenABackendIsTested(t *testing.T) {
 		"a user was refused":               {after: time.Second, state: backend.State{SuspectAt: now}, want: glanceTest},
 		"a problem, though probes are off": {after: 30 * time.Second, off: true, state: backend.State{Problem: failed}, want: wholeTest},
 	} {
-		p := schedule{began: now.Add(-c.after), pace: 1}
-		s := situation{last: watched{at: p.began, interval: watchEvery, glance: true}, states: []backend.State{c.state},
+		var p schedule
+		turn := health.Turn{Began: now.Add(-c.after), Pace: 1}
+		s := situation{turn: turn, last: watched{at: turn.Began, interval: watchEvery, glance: true}, states: []backend.State{c.state},
 			lookout: health.Lookout{Self: c.lookout, Frontends: 20}, routine: !c.off}
 		p.notice(s, now)
 		if got := p.due(s, now); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}
+}
+
+func TestSuspicionsAreTestedEverLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p schedule
+		var starts []float64
+		began := time.Now()
+		s := situation{turn: health.Turn{Began: began, Pace: 1}, last: watched{at: began, interval: watchEvery, glance: true}}
+		for time.Since(began) < 80*time.Second {
+			time.Sleep(health.Tick)
+			now := time.Now()
+			s.states = []backend.State{{SuspectAt: now}}
+			p.notice(s, now)
+			if test := p.due(s, now); test != noTest {
+				p.start(test, s, now)
+				s.turn.Began, starts = now, append(starts, now.Sub(began).Seconds())
+			}
+		}
+
+		if !slices.Equal(starts, []float64{0.25, 3.25, 9.25, 21.25, 45.25, 75.25}) || p.next.kind != glanceTest || !p.next.announce {
+			t.Errorf("tests after %v s, the last %+v", starts, p.next)
+		}
+	})
 }

@@ -3,11 +3,11 @@ package checkup
 import (
 	"context"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/health"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/internal/backend"
@@ -16,13 +16,10 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callAgain = "backend-check-again"
+var callAgain = service.Method[mbox.Server, service.None]{Name: "backend-check-again", Access: service.Relayed, NotToAgents: true}
 
-	tickEvery = 250 * time.Millisecond
-	// keepFor is how long doctor repeats what only an operator's check can find.
-	keepFor = 24 * time.Hour
-)
+// keepFor is how long doctor repeats what only an operator's check can find.
+const keepFor = 24 * time.Hour
 
 // watched is a frontend's last test of a backend.
 type watched struct {
@@ -55,66 +52,71 @@ type kept struct {
 	at      time.Time
 }
 
-func (s *Service) watch(ctx context.Context) {
-	for tick := time.Tick(tickEvery); ; {
-		select {
-		case <-tick:
-		case <-ctx.Done():
-			return
-		}
-		if f := s.cfg.Frontend(); f != nil && len(f.Services) > 0 {
-			s.startDue(f)
-		}
-	}
+func (s *Service) registerProbes() {
+	s.optional = health.Probe[mbox.Server, *Frontend, struct{}]{Every: health.Tick, Lock: &s.mu,
+		Targets: s.inUse, Due: s.optionalDue, Run: s.tryOptional}
+	s.tests = health.Probe[mbox.Server, *Frontend, schedule]{Every: health.Tick, Jitter: 0.5, Lock: &s.mu,
+		Targets: s.testedBackends, Due: s.testDue, Run: s.runPlanned}
+	s.optional.Register(s.cfg.Backends.Health)
+	s.tests.Register(s.cfg.Backends.Health)
 }
 
-// startDue starts the tests that are due, so that a backend that hangs delays no other, and drops the results of
-// backends that are no longer known.
-func (s *Service) startDue(f *Frontend) {
-	inUse, known := f.Backends.All(), s.names()
+// inUse returns nil unless this node is serving clients.
+func (s *Service) inUse() map[mbox.Server]*Frontend {
+	f := s.cfg.Frontend()
+	if f == nil || len(f.Services) == 0 {
+		return nil
+	}
+
+	all := make(map[mbox.Server]*Frontend)
+	for _, server := range f.Backends.All() {
+		all[server] = f
+	}
+	return all
+}
+
+// testedBackends is inUse, and drops the results of backends that are no longer known. An operator can also test others.
+func (s *Service) testedBackends() map[mbox.Server]*Frontend {
+	inUse := s.inUse()
+	if inUse == nil {
+		return nil
+	}
+
+	known := s.names()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.watched, func(server mbox.Server, _ watched) bool { return !slices.Contains(known, server) })
-	maps.DeleteFunc(s.schedules, func(server mbox.Server, _ *schedule) bool { return !slices.Contains(inUse, server) })
-	for _, server := range inUse {
-		if s.schedules[server] == nil {
-			s.schedules[server] = &schedule{pace: 1 - rand.Float64()/2, optionalBegan: time.Now()}
-		}
-		plan := s.schedules[server]
-		now, lookout := time.Now(), s.cfg.Backends.Health.Lookout(server)
-		seen := situation{last: s.watched[server], states: f.Backends.State(server), login: loginOf(f.Backends.Settings(server)),
-			lookout: lookout, routine: f.Watch}
-		plan.notice(seen, now)
-		if services := plan.optionalDue(seen, now); len(services) > 0 {
-			plan.optionalRunning, plan.optionalBegan = true, now
-			s.host.Go(func(ctx context.Context) { s.tryOptional(ctx, f, server, plan, services) })
-		}
+	return inUse
+}
 
-		test := plan.due(seen, now)
-		if test == noTest {
-			continue
-		}
+// situation needs s.mu.
+func (s *Service) situation(server mbox.Server, f *Frontend, turn health.Turn) situation {
+	return situation{turn: turn, last: s.watched[server], states: f.Backends.State(server), login: loginOf(f.Backends.Settings(server)),
+		lookout: s.cfg.Backends.Health.Lookout(server), routine: f.Watch}
+}
 
-		announce, asSelf := lookout.Self || plan.clientFailed, plan.asSelf(seen)
-		plan.start(test, now)
-		s.host.Go(func(ctx context.Context) {
-			ctx = f.Backends.Probing(ctx)
-			if test == wholeTest || !s.glance(ctx, f, server, plan, asSelf) {
-				s.run(ctx, f, server, occasion{announce: announce})
-			}
+func (s *Service) testDue(server mbox.Server, f *Frontend, slot *health.Slot[schedule]) bool {
+	plan, seen, now := &slot.State, s.situation(server, f, slot.Turn), time.Now()
+	plan.notice(seen, now)
+	test := plan.due(seen, now)
+	if test != noTest {
+		plan.start(test, seen, now)
+	}
+	return test != noTest
+}
 
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			plan.running = false
-		})
+func (s *Service) runPlanned(ctx context.Context, server mbox.Server, f *Frontend, slot *health.Slot[schedule]) {
+	ctx, plan := f.Backends.Probing(ctx), &slot.State
+	if plan.next.kind == wholeTest || !s.glance(ctx, f, server, plan) {
+		s.run(ctx, f, server, occasion{announce: plan.next.announce})
 	}
 }
 
 // glance reports whether IMAP and LMTP accept a login. An open LMTP connection has shown that already.
-func (s *Service) glance(ctx context.Context, f *Frontend, server mbox.Server, plan *schedule, asSelf bool) bool {
+func (s *Service) glance(ctx context.Context, f *Frontend, server mbox.Server, plan *schedule) bool {
 	target := s.target(f, server)
 	var ok, tested bool
-	if asSelf {
+	if plan.next.asSelf {
 		ok, tested = target.GlanceAsSelf(ctx)
 		s.mu.Lock()
 		plan.needsUser = !tested
@@ -138,8 +140,8 @@ func (s *Service) again(_ context.Context, _ identity.Member, server mbox.Server
 	defer s.mu.Unlock()
 
 	ownNews := time.Since(s.watched[server].changedAt) < retryFirst // the sender is called too
-	if plan := s.schedules[server]; plan != nil && !ownNews && plan.again.IsZero() {
-		plan.again = time.Now().Add(spread)
+	if slot := s.tests.Slots[server]; slot != nil && !ownNews && slot.State.again.IsZero() {
+		slot.State.again = time.Now().Add(spread)
 	}
 	return nil, nil
 }
@@ -203,7 +205,7 @@ func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, why 
 	}
 	changed := s.record(f, server, report, why.asked)
 	if changed && why.announce {
-		s.host.Go(func(ctx context.Context) { _, _ = s.host.AskAll(ctx, callAgain, server) }) // who misses it tests later
+		s.host.Go(func(ctx context.Context) { callAgain.AskAll(ctx, s.host, server) }) // who misses it tests later
 	}
 	return target, report
 }

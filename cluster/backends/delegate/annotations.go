@@ -20,7 +20,7 @@ type moved struct {
 // CarryAnnotations has the leader run cyrusadmin.CarryAnnotations.
 func (s *Service) CarryAnnotations(ctx context.Context, from, to mbox.Name, uids []uint32) (found bool, err error) {
 	if s.host.State().ClusterVersion() >= fsm.Version8 { // an older leader lacks the call
-		err = s.call(ctx, callAnnotations, moved{s.admin.Namespace(), []byte(from), []byte(to), uids}, &found)
+		found, err = atLeader(ctx, s, callAnnotations, moved{s.admin.Namespace(), []byte(from), []byte(to), uids})
 	}
 	return found, err
 }

@@ -21,11 +21,13 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callLookup      = "backend-lookup"
-	callCreate      = "backend-create-inbox"
-	callAnnotations = "backend-carry-annotations"
+var (
+	callLookup      = service.Method[request, []cyrusadmin.Presence]{Name: "backend-lookup", Access: service.Frontends}
+	callCreate      = service.Method[request, service.None]{Name: "backend-create-inbox", Access: service.Frontends}
+	callAnnotations = service.Method[moved, bool]{Name: "backend-carry-annotations", Access: service.Frontends}
+)
 
+const (
 	maxNames = 500 // in one call
 	timeout  = 30 * time.Second
 	// atOnce limits a frontend's outstanding calls, which share the link to the leader with its writes.
@@ -51,17 +53,17 @@ type Service struct {
 func (s *Service) Register(h *service.Host, registry *backends.Registry) {
 	s.host, s.admin, s.turns = h, registry.Admin(backends.ReachReturned).Verified(), make(chan struct{}, atOnce)
 	h.Register(service.Service{Name: "delegate", Calls: []service.Call{
-		service.Handle(callLookup, service.Frontends, s.lookup),
-		service.Handle(callCreate, service.Frontends, s.create),
-		service.Handle(callAnnotations, service.Frontends, s.carryAnnotations),
+		callLookup.Handle(s.lookup),
+		callCreate.Handle(s.create),
+		callAnnotations.Handle(s.carryAnnotations),
 	}})
 }
 
 // Lookup returns what a backend has under each name.
 func (s *Service) Lookup(ctx context.Context, server mbox.Server, names []mbox.Name) (all []cyrusadmin.Presence, err error) {
 	for batch := range slices.Chunk(names, maxNames) {
-		var found []cyrusadmin.Presence
-		if err := s.call(ctx, callLookup, s.request(server, batch), &found); err != nil {
+		found, err := atLeader(ctx, s, callLookup, s.request(server, batch))
+		if err != nil {
 			return nil, err
 		}
 		if len(found) != len(batch) {
@@ -76,25 +78,14 @@ func (s *Service) Lookup(ctx context.Context, server mbox.Server, names []mbox.N
 func (s *Service) LookupLeaderless(ctx context.Context, server mbox.Server, names []mbox.Name) (_ []cyrusadmin.Presence, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	type reply struct {
-		found []cyrusadmin.Presence
-		err   error
-	}
-	coordinators := slices.DeleteFunc(slices.Collect(s.host.State().Nodes), func(n fsm.Node) bool { return n.Role != fsm.RoleCoordinator })
-	req, replies := s.request(server, names), make(chan reply, len(coordinators))
-	for _, n := range coordinators {
-		go func() {
-			var r reply
-			r.err = s.host.Call(ctx, n.ID, n.Address, callLookup, req, &r.found)
-			replies <- r
-		}()
-	}
+
+	coordinators := service.Nodes(s.host.State(), func(n fsm.Node) bool { return n.Role == fsm.RoleCoordinator })
 	err = mbox.ErrUnavailable
-	for range coordinators {
-		r := <-replies
-		if err = r.err; err == nil {
-			return r.found, nil
+	for r := range callLookup.Each(ctx, s.host, coordinators, s.request(server, names)) {
+		if r.Err == nil {
+			return r.Out, nil
 		}
+		err = r.Err
 	}
 	return nil, err
 }
@@ -109,22 +100,25 @@ func (s *Service) request(server mbox.Server, names []mbox.Name) request {
 
 // CreateInbox creates a user's inbox on a backend.
 func (s *Service) CreateInbox(ctx context.Context, server mbox.Server, inbox mbox.Name) error {
-	return s.call(ctx, callCreate, s.request(server, []mbox.Name{inbox}), nil)
+	_, err := atLeader(ctx, s, callCreate, s.request(server, []mbox.Name{inbox}))
+	return err
 }
 
-func (s *Service) call(ctx context.Context, call string, in, out any) error {
+func atLeader[In, Out any](ctx context.Context, s *Service, call service.Method[In, Out], in In) (out Out, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	select {
 	case s.turns <- struct{}{}:
 		defer func() { <-s.turns }()
 	case <-ctx.Done():
-		return ctx.Err()
+		return out, ctx.Err()
 	}
-	if err := s.host.CallLeader(ctx, call, in, out); err != nil {
-		return fmt.Errorf("through the leader: %w", err)
+
+	out, err := call.Leader(ctx, s.host, in)
+	if err != nil {
+		return out, fmt.Errorf("through the leader: %w", err)
 	}
-	return nil
+	return out, nil
 }
 
 // asAdmin serves a frontend's request on a new connection.

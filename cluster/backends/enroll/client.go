@@ -12,6 +12,7 @@ import (
 	"murder/cluster/members/jointoken"
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/outcome"
+	"murder/cluster/service"
 	"murder/internal/mbox"
 )
 
@@ -32,7 +33,7 @@ type Client struct {
 
 // Preview returns what the site expects of the token's server.
 func (c *Client) Preview(ctx context.Context) (Site, error) {
-	return call[Site](ctx, c, callPreview, request{})
+	return call(ctx, c, callPreview, request{})
 }
 
 // Compare looks up the host's mailboxes in the map. It reports how many remain before each request.
@@ -44,7 +45,7 @@ func (c *Client) Compare(ctx context.Context, names []mbox.Name, progress func(l
 			size += len(names[n]) + 1
 		}
 
-		part, err := call[Comparison](ctx, c, callCompare, request{Mailboxes: names[:n]})
+		part, err := call(ctx, c, callCompare, request{Mailboxes: names[:n]})
 		if err != nil {
 			return total, err
 		}
@@ -56,16 +57,16 @@ func (c *Client) Compare(ctx context.Context, names []mbox.Name, progress func(l
 
 // Register uses up the token. With the same Nonce it can be repeated until the token expires.
 func (c *Client) Register(ctx context.Context, r Registration) (Secrets, error) {
-	return call[Secrets](ctx, c, callRegister, request{Registration: r})
+	return call(ctx, c, callRegister, request{Registration: r})
 }
 
-func call[Out any](ctx context.Context, c *Client, name string, req request) (out Out, err error) {
+func call[Out any](ctx context.Context, c *Client, m service.Method[request, Out], req request) (out Out, err error) {
 	req.Proof = jointoken.Proof{ID: c.Token.ID, Secret: c.Token.Secret, Nonce: c.Nonce}
 	addresses := c.Token.Addresses
 
 	var failures []error
 	for _, address := range slices.Concat(addresses[c.last:], addresses[:c.last]) {
-		out, err = callOne[Out](ctx, c.Token, address, name, req)
+		out, err = callOne[Out](ctx, c.Token, address, m.Name, req)
 		failure, responded := errors.AsType[*outcome.Failure](err)
 		if err == nil || responded && failure.Refused() {
 			c.last = slices.Index(addresses, address)

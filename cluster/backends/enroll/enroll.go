@@ -23,21 +23,15 @@ import (
 	"murder/internal/mbox"
 )
 
-// The paths of Routes.
-const (
-	PathToken = "/v1/backends/token"
-	PathSite  = "/v1/backends/setup"
+var (
+	callPreview  = service.Method[request, Site]{Name: "backend-join-preview", Access: service.TokenHolders}
+	callCompare  = service.Method[request, Comparison]{Name: "backend-join-compare", Access: service.TokenHolders}
+	callRegister = service.Method[request, Secrets]{Name: "backend-join-register", Access: service.TokenHolders}
+	callRedeem   = service.Method[request, Secrets]{Name: "backend-join-redeem", Access: service.Coordinators}
+	callSite     = service.Method[mbox.Server, Site]{Name: "backend-join-site", Access: service.AnyMember}
 )
 
-const (
-	callPreview  = "backend-join-preview"
-	callCompare  = "backend-join-compare"
-	callRegister = "backend-join-register"
-	callRedeem   = "backend-join-redeem"
-	callSite     = "backend-join-site"
-
-	minPassword = 26 // characters of rand.Text: every node can read the verifier
-)
+const minPassword = 26 // characters of rand.Text: every node can read the verifier
 
 // Config connects the service to its process. Its functions follow reloads.
 type Config struct {
@@ -72,16 +66,15 @@ type Service struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.tokens = h, cfg, jointoken.NewIssuer(h)
 	h.Register(service.Service{Name: "enroll", Calls: []service.Call{
-		withToken(s, callPreview, service.TokenHolders, s.preview),
-		withToken(s, callCompare, service.TokenHolders, func(_ context.Context, g Grant, req request) (Comparison, error) {
+		withToken(s, callPreview, s.preview),
+		withToken(s, callCompare, func(_ context.Context, g Grant, req request) (Comparison, error) {
 			return compare(h.State(), g.Server, req.Mailboxes), nil
 		}),
-		withToken(s, callRegister, service.TokenHolders, func(ctx context.Context, _ Grant, req request) (out Secrets, err error) {
-			err = h.CallLeader(ctx, callRedeem, req, &out)
-			return out, err
+		withToken(s, callRegister, func(ctx context.Context, _ Grant, req request) (Secrets, error) {
+			return callRedeem.Leader(ctx, h, req)
 		}),
-		withToken(s, callRedeem, service.Coordinators, s.redeem),
-		service.Handle(callSite, service.AnyMember, s.siteOfMember),
+		withToken(s, callRedeem, s.redeem),
+		callSite.Handle(s.siteOfMember),
 	}})
 }
 
@@ -132,30 +125,31 @@ type request struct {
 	Registration Registration    `json:"registration,omitzero"`
 }
 
+// The endpoints of Routes.
+var (
+	CreateToken = admin.Endpoint[TokenRequest, admin.TokenAnswer]{Method: "POST", Path: "/v1/backends/token", Access: admin.AccessAdmin, Event: "given a backend token",
+		Summary: "Create the token for `murderctl backend join` on one server. On a coordinator."}
+	GetSite = admin.Endpoint[admin.None, Site]{Method: "GET", Path: "/v1/backends/setup", Access: admin.AccessAdmin,
+		Summary: "Describe the Cyrus configuration that the site expects of a registered server, without passwords.",
+		Query:   []admin.Param{{Name: "server", Summary: "its servername"}}}
+)
+
 // Routes returns the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "POST", Path: PathToken, Access: admin.AccessAdmin, Event: "given a backend token",
-			Summary: "Create the token for `murderctl backend join` on one server. On a coordinator."},
-			func(ctx context.Context, _ *http.Request, req TokenRequest) (admin.TokenAnswer, error) {
-				return s.createToken(ctx, req)
-			}),
-		admin.JSON(admin.Route{Method: "GET", Path: PathSite, Access: admin.AccessAdmin,
-			Summary: "Describe the Cyrus configuration that the site expects of a registered server, without passwords.",
-			Query:   []admin.Param{{Name: "server", Summary: "its servername"}}},
-			func(ctx context.Context, r *http.Request, _ admin.None) (site Site, err error) {
-				if !s.host.Member() {
-					return site, service.ErrNotMember
-				}
-				err = s.host.CallLeader(ctx, callSite, r.URL.Query().Get("server"), &site)
-				return site, err
-			}),
+		CreateToken.Handle(s.createToken),
+		GetSite.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (site Site, err error) {
+			if !s.host.Member() {
+				return site, service.ErrNotMember
+			}
+			return callSite.Leader(ctx, s.host, mbox.Server(r.URL.Query().Get("server")))
+		}),
 	}
 }
 
-// withToken declares a call whose handler runs only for a valid backend token.
-func withToken[Out any](s *Service, name string, access service.Access, handle func(context.Context, Grant, request) (Out, error)) service.Call {
-	return service.Handle(name, access, func(ctx context.Context, _ identity.Member, req request) (out Out, err error) {
+// withToken runs the handler of a call only for a valid backend token.
+func withToken[Out any](s *Service, m service.Method[request, Out], handle func(context.Context, Grant, request) (Out, error)) service.Call {
+	return m.Handle(func(ctx context.Context, _ identity.Member, req request) (out Out, err error) {
 		if _, err := s.host.Barrier(ctx); err != nil {
 			return out, outcome.NotProposed("coordinator %s reaches no leader: %v", s.host.ID, err)
 		}

@@ -107,7 +107,7 @@ func TestFrontendChoosesNoAccount(t *testing.T) {
 		wantRefusal(t, err, why)
 		_, err = r.createToken(t.Context(), TokenRequest{Grant: Grant{Server: "be2"}})
 		wantRefusal(t, err, why)
-		for _, call := range []string{callPreview, callRegister} {
+		for _, call := range []string{callPreview.Name, callRegister.Name} {
 			_, err = r.host.ServeTokenHolder(t.Context(), call, r.encode(req))
 			wantRefusal(t, err, why)
 		}
@@ -122,11 +122,11 @@ func TestLearnersGetNoPassword(t *testing.T) {
 
 	for _, role := range []identity.Role{identity.Frontend, identity.Agent} {
 		peer := identity.Member{Node: "n1", Role: role}
-		for _, call := range []string{callRegister, callRedeem} {
+		for _, call := range []string{callRegister.Name, callRedeem.Name} {
 			_, err := r.host.Serve(t.Context(), peer, call, r.encode(req))
 			wantRefusal(t, err, "only coordinators")
 		}
-		site, err := r.host.Serve(t.Context(), peer, callSite, []byte(`"be1"`))
+		site, err := r.host.Serve(t.Context(), peer, callSite.Name, []byte(`"be1"`))
 		if err != nil || strings.Contains(string(site), "hunter2") {
 			t.Errorf("the %s got %s, %v", role, site, err)
 		}

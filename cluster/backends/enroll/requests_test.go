@@ -15,7 +15,7 @@ import (
 	"murder/test/kit/seed"
 )
 
-var allCalls = []string{callPreview, callCompare, callRegister, callRedeem, callSite, "backend-describe"}
+var allCalls = []string{callPreview.Name, callCompare.Name, callRegister.Name, callRedeem.Name, callSite.Name, "backend-describe"}
 
 // fixedRequest has a used token that is the same in every run, so that a failing input can be repeated.
 func (r *rig) fixedRequest() request {
@@ -40,7 +40,7 @@ func (r *rig) checkRequest(t *testing.T, valid jointoken.Proof, call string, bod
 	if err != nil {
 		response = []byte(err.Error())
 	}
-	switch registered := err == nil && call == callRegister; {
+	switch registered := err == nil && call == callRegister.Name; {
 	case errors.Is(err, service.ErrPanic):
 		t.Fatalf("%s %q: %v", call, body, err)
 	case err == nil && !entitled:

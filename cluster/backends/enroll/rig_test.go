@@ -121,7 +121,7 @@ func (r *rig) encode(req request) []byte {
 }
 
 func (r *rig) register(req request) (secrets Secrets, err error) {
-	response, err := r.host.ServeTokenHolder(r.t.Context(), callRegister, r.encode(req))
+	response, err := r.host.ServeTokenHolder(r.t.Context(), callRegister.Name, r.encode(req))
 	if err == nil {
 		err = json.Unmarshal(response, &secrets)
 	}

@@ -72,7 +72,7 @@ func (s *Service) claim(ctx context.Context, identity string) error {
 		return nil
 	}
 
-	err := s.host.CallLeader(ctx, callClaim, claim{identity, l.secret}, nil)
+	_, err := callClaim.Leader(ctx, s.host, claim{identity, l.secret})
 	if err == nil || outcome.ClassOf(err) != outcome.ClassRefused {
 		return err
 	}

@@ -22,12 +22,9 @@ import (
 	"murder/internal/mbox"
 )
 
-// Path is the admin route of Grant.
-const Path = "/v1/agents/backends"
+var callClaim = service.Method[claim, service.None]{Name: "claim-backends", Access: service.AnyMember}
 
 const (
-	callClaim = "claim-backends"
-
 	// guessPause is how long the leader ignores an agent's claims after a wrong secret.
 	guessPause  = time.Second
 	maxBackends = 48  // of one agent; a node's record has 64 attributes
@@ -64,7 +61,7 @@ func (s *Service) Register(h *service.Host, verify Verifier) {
 	s.host, s.verify = h, verify
 	s.paused, s.logins = map[string]time.Time{}, map[string]login{}
 	h.Register(service.Service{Name: "grants", Findings: s.findings,
-		Calls: []service.Call{service.Handle(callClaim, service.AnyMember, s.serveClaim)}})
+		Calls: []service.Call{callClaim.Handle(s.serveClaim)}})
 }
 
 func (s *Service) serveClaim(ctx context.Context, peer identity.Member, c claim) (service.None, error) {
@@ -128,7 +125,7 @@ func (s *Service) show(node string) (Grant, error) {
 	return Grant{node, append([]mbox.Server{}, rec.Backends()...)}, nil
 }
 
-func (s *Service) replace(ctx context.Context, _ *http.Request, want Grant) (Grant, error) {
+func (s *Service) replace(ctx context.Context, want Grant) (Grant, error) {
 	invalid := func(server mbox.Server) bool {
 		at := mbox.Location(server)
 		return at.Validate() != nil || at.Server() != server || len(server) > maxName
@@ -186,15 +183,20 @@ func checkReplacement(v *fsm.View, have, want []mbox.Server) error {
 	return nil
 }
 
+// The endpoints of Routes.
+var (
+	Get = admin.Endpoint[admin.None, Grant]{Method: "GET", Path: "/v1/agents/backends", Access: admin.AccessRead,
+		Summary: "List the backends for which an agent may write.", Query: []admin.Param{{Name: "node", Summary: "the agent"}}}
+	Set = admin.Endpoint[Grant, Grant]{Method: "POST", Path: "/v1/agents/backends", Access: admin.AccessAdmin, Event: "set an agent's backends",
+		Summary: "Replace the backends for which an agent may write."}
+)
+
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "GET", Path: Path, Access: admin.AccessRead,
-			Summary: "List the backends for which the agent in the parameter `node` may write."},
-			func(_ context.Context, r *http.Request, _ admin.None) (Grant, error) {
-				return s.show(r.URL.Query().Get("node"))
-			}),
-		admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, Event: "set an agent's backends",
-			Summary: "Replace the backends for which an agent may write."}, s.replace),
+		Get.HandleRequest(func(_ context.Context, r *http.Request, _ admin.None) (Grant, error) {
+			return s.show(r.URL.Query().Get("node"))
+		}),
+		Set.Handle(s.replace),
 	}
 }

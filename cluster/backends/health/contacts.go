@@ -3,18 +3,18 @@ package health
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/mbox"
 )
 
-// CallContact takes a server's name, and returns a node's Contact, if it has tried that server.
-const CallContact = "backend-contact"
+// callContact returns a node's Contact, if it has tried that server.
+var callContact = service.Method[mbox.Server, []Contact]{Name: "backend-contact", Access: service.Coordinators, NotToAgents: true}
 
 // noticeLimit is how long after a backend's last byte a node's probes have failed. Silence before that does not count: the node
 // may have been paused, or may not have probed.
@@ -39,19 +39,14 @@ func (m *Monitor) Contacts(ctx context.Context, server mbox.Server, absent ...st
 	defer cancel()
 
 	nodes := slices.Collect(m.host.State().Nodes)
-	replies, responded := make([][]Contact, len(nodes)), make([]bool, len(nodes))
-	var wg sync.WaitGroup
-	for i, n := range nodes {
-		if !slices.Contains(absent, n.ID) {
-			wg.Go(func() { responded[i] = m.host.Call(ctx, n.ID, n.Address, CallContact, server, &replies[i]) == nil })
-		}
+	asked := slices.DeleteFunc(slices.Clone(nodes), func(n fsm.Node) bool { return slices.Contains(absent, n.ID) })
+	responded := make(map[string]bool)
+	for _, r := range callContact.Collect(ctx, m.host, asked, server) {
+		contacts, responded[r.Node.ID] = append(contacts, r.Out...), r.Err == nil
 	}
-	wg.Wait()
 
-	for i, n := range nodes {
-		if responded[i] {
-			contacts = append(contacts, replies[i]...)
-		} else {
+	for _, n := range nodes {
+		if !responded[n.ID] {
 			silent = append(silent, n.ID)
 		}
 	}

@@ -2,7 +2,6 @@ package health
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"murder/cluster/admin"
@@ -34,17 +33,17 @@ func (m *Monitor) readDisks(ctx context.Context, q Query) {
 	if set == nil {
 		return
 	}
-	var readings sync.WaitGroup
+	var readings runs
 	for _, server := range m.unfenced(m.cfg.InUse()) {
 		if !m.Lookout(server).Self && !q.Alone || !set.Usable(server, backend.IMAP) {
 			continue
 		}
 		m.watcher.mu.Lock()
 		if w := m.watcher.of(server); w.disk.due(q, time.Now()) {
-			w.disk.tried = time.Now()
-			readings.Add(1)
+			done := make(chan struct{})
+			w.disk.tried, readings = time.Now(), append(readings, done)
 			m.host.Go(func(ctx context.Context) {
-				defer readings.Done()
+				defer close(done)
 				if disk, ok := readDisk(ctx, set, server); ok {
 					m.watcher.mu.Lock()
 					defer m.watcher.mu.Unlock()
@@ -56,11 +55,7 @@ func (m *Monitor) readDisks(ctx context.Context, q Query) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingWait)
 	defer cancel()
-	go func() {
-		readings.Wait()
-		cancel()
-	}()
-	<-ctx.Done()
+	readings.await(ctx)
 }
 
 func readDisk(ctx context.Context, set *backend.Set, server mbox.Server) (admin.Disk, bool) {

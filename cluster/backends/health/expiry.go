@@ -2,8 +2,6 @@ package health
 
 import (
 	"context"
-	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -35,16 +33,28 @@ type endpoint struct {
 // inspections has when the certificates of the backends expire.
 type inspections struct {
 	mu sync.Mutex
-	of map[endpoint]*inspection
+	Probe[endpoint, inspectionFacts, inspection]
 }
 
 type inspection struct {
 	expiry   tlsconf.Expiry
 	began    time.Time // of the handshake that found expiry
-	due      time.Time
-	revision uint64 // of the backend's record
-	running  int
+	revision uint64    // of the backend's record
 	troubled time.Time // since when inspections have failed or warned
+	retry    time.Time // when to inspect again because of that
+}
+
+// inspectionFacts decide when and how a certificate is inspected.
+type inspectionFacts struct {
+	frontend bool // otherwise this node connects only as the administrator
+	revision uint64
+	off      bool // see StopRoutineProbes
+}
+
+func (m *Monitor) registerInspections() {
+	m.inspections.Probe = Probe[endpoint, inspectionFacts, inspection]{Every: watchEvery, Jitter: 0.25, Lock: &m.inspections.mu,
+		Targets: m.endpoints, Due: inspectionDue, Run: m.inspect, spread: true, overlap: true}
+	m.inspections.Register(m)
 }
 
 // Certificates returns the first expiry among the services of each backend that this node connects to. It does not block.
@@ -52,9 +62,9 @@ func (m *Monitor) Certificates() map[mbox.Server]tlsconf.Expiry {
 	m.inspections.mu.Lock()
 	defer m.inspections.mu.Unlock()
 	first := make(map[mbox.Server]tlsconf.Expiry)
-	for at, i := range m.inspections.of {
-		if e, seen := first[at.server]; !i.expiry.IsZero() && (!seen || i.expiry.At.Before(e.At)) {
-			first[at.server] = i.expiry
+	for at, i := range m.inspections.Slots {
+		if e, seen := first[at.server]; !i.State.expiry.IsZero() && (!seen || i.State.expiry.At.Before(e.At)) {
+			first[at.server] = i.State.expiry
 		}
 	}
 	return first
@@ -62,79 +72,51 @@ func (m *Monitor) Certificates() map[mbox.Server]tlsconf.Expiry {
 
 // InspectCertificates updates Certificates for one backend, or for all if server is "".
 func (m *Monitor) InspectCertificates(ctx context.Context, server mbox.Server) {
-	for _, done := range m.startInspections(func(at endpoint, _ *inspection) bool { return server == "" || at.server == server }) {
-		select {
-		case <-done:
-		case <-ctx.Done():
-		}
-	}
+	m.inspections.round(true, func(at endpoint, _ inspectionFacts, s *Slot[inspection]) bool {
+		return (server == "" || at.server == server) && s.Running < 2 // one that is under way may have begun before a renewal
+	}).await(ctx)
 }
 
-func (m *Monitor) inspectDue() {
-	v, off := m.host.State(), m.probesOff.Load()
-	m.startInspections(func(at endpoint, i *inspection) bool {
-		b, _ := v.Backend(at.server)
-		routine := !i.due.IsZero() && !i.began.IsZero() && !i.expiry.Soon()
-		due := time.Now().After(i.due) && !(off && routine)
-		return i.running == 0 && (due || i.revision != b.Index)
-	})
+func inspectionDue(_ endpoint, f inspectionFacts, s *Slot[inspection]) bool {
+	i := s.State
+	switch {
+	case s.Running > 0:
+		return false
+	case s.Began.IsZero(), i.revision != f.revision:
+		return true
+	case f.off && !i.began.IsZero() && !i.expiry.Soon():
+		return false
+	}
+	return time.Since(s.Began) > s.Shorten(inspectEvery) || !i.retry.IsZero() && time.Now().After(i.retry)
 }
 
-// endpoints returns what this node connects to: true as a frontend, false only as the administrator.
-func (m *Monitor) endpoints() map[endpoint]bool {
-	all, listed := make(map[endpoint]bool), m.unfenced(m.cfg.Listed())
-	for _, server := range m.cfg.Administered() {
-		if slices.Contains(listed, server) {
-			all[endpoint{server, backend.IMAP}] = false
+// endpoints returns what this node connects to.
+func (m *Monitor) endpoints() map[endpoint]inspectionFacts {
+	all, listed := make(map[endpoint]inspectionFacts), m.unfenced(m.cfg.Listed())
+	v, administered, set, off := m.host.State(), m.cfg.Administered(), m.cfg.Set(), m.probesOff.Load()
+	for _, server := range listed {
+		b, _ := v.Backend(server)
+		if slices.Contains(administered, server) {
+			all[endpoint{server, backend.IMAP}] = inspectionFacts{false, b.Index, off}
 		}
-	}
-	if set := m.cfg.Set(); set != nil {
-		for _, server := range listed {
-			for _, s := range set.State(server) {
-				if !s.Absent {
-					all[endpoint{server, s.Service}] = true
-				}
+		if set == nil {
+			continue
+		}
+		for _, s := range set.State(server) {
+			if !s.Absent {
+				all[endpoint{server, s.Service}] = inspectionFacts{true, b.Index, off}
 			}
 		}
 	}
 	return all
 }
 
-// startInspections forgets the backends that are gone, and returns a channel for each inspection that is closed when it ends.
-func (m *Monitor) startInspections(wanted func(endpoint, *inspection) bool) (running []chan struct{}) {
-	all, s := m.endpoints(), &m.inspections
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.of, func(at endpoint, _ *inspection) bool { _, used := all[at]; return !used })
-	for at, frontend := range all {
-		if s.of[at] == nil {
-			s.of[at] = new(inspection)
-		}
-		i := s.of[at]
-		if i.running > 1 || !wanted(at, i) { // one that is under way may have begun before a renewal
-			continue
-		}
-		b, _ := m.host.State().Backend(at.server)
-		done := make(chan struct{})
-		i.running, i.revision, i.due, running = i.running+1, b.Index, time.Now().Add(inspectEvery-rand.N(inspectEvery/4)), append(running, done)
-		m.host.Go(func(ctx context.Context) {
-			defer close(done)
-			select {
-			case <-time.After(m.watcher.roster.Load().spread()): // all frontends may be doing this now
-				m.inspect(ctx, at, frontend, i)
-			case <-ctx.Done():
-			}
-		})
-	}
-	return running
-}
-
-func (m *Monitor) inspect(ctx context.Context, at endpoint, frontend bool, i *inspection) {
+func (m *Monitor) inspect(ctx context.Context, at endpoint, f inspectionFacts, s *Slot[inspection]) {
 	var expiry tlsconf.Expiry
 	var err error
 	var settings backend.Settings
 	began := time.Now()
-	if frontend {
+	if f.frontend {
 		settings = m.cfg.Set().Settings(at.server)
 	} else {
 		settings, err = m.cfg.AdminSettings(at.server)
@@ -145,11 +127,13 @@ func (m *Monitor) inspect(ctx context.Context, at endpoint, frontend bool, i *in
 	}
 	m.inspections.mu.Lock()
 	defer m.inspections.mu.Unlock()
-	if i.running--; err == nil && began.After(i.began) {
+	i := &s.State
+	i.revision = f.revision
+	if err == nil && began.After(i.began) {
 		i.expiry, i.began = expiry, began
 	}
 	if err == nil && !i.expiry.Soon() {
-		i.troubled = time.Time{}
+		i.troubled, i.retry = time.Time{}, time.Time{}
 		return
 	}
 
@@ -157,19 +141,16 @@ func (m *Monitor) inspect(ctx context.Context, at endpoint, frontend bool, i *in
 		i.troubled = began
 	}
 	frontends := max(m.watcher.roster.Load().frontends, 1)
-	soon := time.Now().Add(min(max(inspectSoon, time.Since(i.troubled)/4), time.Duration(frontends)*inspectStep))
-	if soon.Before(i.due) {
-		i.due = soon
-	}
+	i.retry = time.Now().Add(min(max(inspectSoon, time.Since(i.troubled)/4), time.Duration(frontends)*inspectStep))
 }
 
 // repeat makes the inspections of a backend due, or of all if server is "".
 func (s *inspections) repeat(server mbox.Server) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for at, i := range s.of {
+	for at, i := range s.Slots {
 		if server == "" || at.server == server {
-			i.due = time.Time{}
+			i.Began = time.Time{}
 		}
 	}
 }
@@ -177,8 +158,8 @@ func (s *inspections) repeat(server mbox.Server) {
 func (s *inspections) expiry(at endpoint) tlsconf.Expiry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if i := s.of[at]; i != nil {
-		return i.expiry
+	if i := s.Slots[at]; i != nil {
+		return i.State.expiry
 	}
 	return tlsconf.Expiry{}
 }

@@ -16,8 +16,8 @@ import (
 	"murder/internal/mbox"
 )
 
-// CallStatus takes a Query, and returns a frontend's admin.BackendStatus for each service.
-const CallStatus = "process-backends"
+// CallStatus returns a frontend's verdict on each service.
+var CallStatus = service.Method[Query, []admin.BackendStatus]{Name: "process-backends", Access: service.Relayed, NotToAgents: true}
 
 // Query is the request of CallStatus. Older nodes ignore the fields that they do not know.
 type Query struct {
@@ -49,6 +49,7 @@ type Monitor struct {
 	host      *service.Host
 	cfg       Config
 	probesOff atomic.Bool
+	tasks     []task
 
 	watcher     watcher
 	inspections inspections
@@ -61,20 +62,24 @@ func New(h *service.Host, cfg Config) *Monitor {
 	m.watcher.roster.Store(newRoster(h.ID, nil))
 	m.watcher.backends = make(map[mbox.Server]*watched)
 	m.watcher.own = backend.New(backend.Config{})
-	m.inspections.of = make(map[endpoint]*inspection)
 
 	h.Register(service.Service{
 		Name: "health",
 		Calls: []service.Call{
-			service.Handle(CallStatus, service.Relayed, m.status).NotToAgents(),
-			service.Handle(callRecheck, service.Relayed, m.recheck).NotToAgents(),
-			service.Handle(CallContact, service.Coordinators, m.ownContact).NotToAgents(),
+			CallStatus.Handle(m.status),
+			callRecheck.Handle(m.recheck),
+			callContact.Handle(m.ownContact),
 		},
-		Run:      m.watch,
+		Run:      m.runSchedule,
 		Findings: m.findings,
 		Metrics:  collector{m},
 	})
+
+	m.tasks = append(m.tasks, task{probeEvery, func() { m.watcher.roster.Store(m.currentRoster()) }}, task{probeEvery, m.watchPairs})
+	m.registerServiceProbes()
+	m.registerInspections()
 	m.registerSpools()
+	m.tasks = append(m.tasks, task{watchEvery, m.forgetUnlisted}, task{watchEvery, m.recordChanges})
 	return m
 }
 

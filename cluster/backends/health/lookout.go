@@ -18,9 +18,10 @@ import (
 // of a change. Those probe less often the more they are, so a backend's load does not grow with their number. No node
 // has to agree on who the lookout is: two cost a few probes, and none delays the news.
 
+var callRecheck = service.Method[[]mbox.Server, service.None]{Name: "backend-recheck", Access: service.Relayed, NotToAgents: true}
+
 const (
-	callRecheck = "backend-recheck"
-	probeEvery  = 2 * time.Second
+	probeEvery = 2 * time.Second
 	// crowdStep is what each frontend adds to the interval of those that are not the lookout.
 	crowdStep = 500 * time.Millisecond
 	// The optional services are probed less often, because each probe costs a process (Cyrus: timsieved/timsieved.c,
@@ -146,17 +147,13 @@ func (m *Monitor) announce(changed []mbox.Server) {
 	if len(changed) == 0 {
 		return
 	}
-	m.host.Go(func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, 3*service.CallTimeout)
-		defer cancel()
-		_, _ = m.host.AskAll(ctx, callRecheck, changed) // it fails only if the request cannot be encoded
-	})
+	m.host.Go(func(ctx context.Context) { callRecheck.AskAll(ctx, m.host, changed) })
 }
 
 // recheck probes the backends of an announcement. A name that this node does not use is ignored.
 func (m *Monitor) recheck(_ context.Context, _ identity.Member, changed []mbox.Server) (service.None, error) {
-	m.startProbes(true, func(server mbox.Server, _ backend.State, age time.Duration) bool {
-		return age >= watchEvery && slices.Contains(changed, server)
+	m.watcher.probes.round(true, func(at endpoint, _ serviceFacts, p *Slot[repeats]) bool {
+		return time.Since(p.Began) >= watchEvery && slices.Contains(changed, at.server)
 	})
 	return nil, nil
 }

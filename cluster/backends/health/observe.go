@@ -51,12 +51,12 @@ func (m *Monitor) observe(set *backend.Set, server mbox.Server) admin.Backend {
 		}
 		if s.State != was.State || s.Verdict != was.Verdict {
 			s.Since = time.Now()
-			if p := w.probes[state.Service]; p != nil {
-				p.repeats = 0
+			if p := m.watcher.probes.Slots[endpoint{server, state.Service}]; p != nil {
+				p.State = 0
 			}
 		}
 		if was.State != "" && (s.State == admin.BackendDown) != (was.State == admin.BackendDown) {
-			m.changed(w, server, state.Service)
+			m.changed(server, state.Service)
 		}
 		states[s.Service], b.Services = s, append(b.Services, s)
 	}
@@ -68,11 +68,11 @@ func (m *Monitor) observe(set *backend.Set, server mbox.Server) admin.Backend {
 }
 
 // changed follows up on a service that has failed or recovered: the others have probably done the same.
-func (m *Monitor) changed(w *watched, server mbox.Server, svc backend.Service) {
+func (m *Monitor) changed(server mbox.Server, svc backend.Service) {
 	m.inspections.repeat(server) // a restart loads a new certificate
-	for other, p := range w.probes {
-		if other != svc {
-			p.last = time.Time{}
+	for _, other := range services {
+		if p := m.watcher.probes.Slots[endpoint{server, other}]; p != nil && other != svc {
+			p.Began = time.Time{}
 		}
 	}
 	if m.watcher.roster.Load().lookout(server, svc) && !slices.Contains(m.watcher.changed, server) {

@@ -2,8 +2,6 @@ package health
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,10 +15,12 @@ import (
 // A storage error in a frontend's traffic or routine login is only a suspicion, because a corrupt mailbox causes the same
 // reply. The frontend has the leader test the spool (spool_tester.go), and repeats that until it works.
 
-const (
-	callTestSpool   = "backend-test-spool"   // a frontend to the leader
-	callSpoolTested = "backend-spool-tested" // a coordinator to all nodes
+var (
+	callTestSpool   = service.Method[spoolRequest, backendcheck.Spool]{Name: "backend-test-spool", Access: service.Frontends} // a frontend to the leader
+	callSpoolTested = service.Method[spoolReport, service.None]{Name: "backend-spool-tested", Access: service.Coordinators}   // a coordinator to all nodes
+)
 
+const (
 	// spoolRetest is the least time between the tests that frontends cause, however many they are.
 	spoolRetest = 3 * time.Second
 	// spoolTestLimit includes the administrator's login.
@@ -30,18 +30,16 @@ const (
 // spools is what a node knows about the backends' spools.
 type spools struct {
 	mu      sync.Mutex
-	known   map[mbox.Server]spoolKnowledge // on a frontend
-	testers map[mbox.Server]*spoolTester   // on a coordinator
+	known   Probe[mbox.Server, *backend.Set, spoolKnowledge] // on a frontend
+	testers map[mbox.Server]*spoolTester                     // on a coordinator
 	samples map[mbox.Server]cachedSample
 }
 
 // spoolKnowledge is the latest test that a frontend has received.
 type spoolKnowledge struct {
-	spool     backendcheck.Spool
-	received  time.Time
-	requested time.Time
-	waiting   bool
-	untested  bool // the latest request has failed, as it does without move.authname
+	spool    backendcheck.Spool
+	received time.Time
+	untested bool // the latest request has failed, as it does without move.authname
 }
 
 // spoolRequest is the request of callTestSpool.
@@ -57,13 +55,15 @@ type spoolReport struct {
 }
 
 func (m *Monitor) registerSpools() {
-	m.spools.known = make(map[mbox.Server]spoolKnowledge)
+	m.spools.known = Probe[mbox.Server, *backend.Set, spoolKnowledge]{Every: watchEvery, Lock: &m.spools.mu,
+		Targets: m.watchedSpools, Due: spoolDue, Run: m.requestSpoolTest}
+	m.spools.known.Register(m)
 	m.spools.testers = make(map[mbox.Server]*spoolTester)
 	m.spools.samples = make(map[mbox.Server]cachedSample)
 
 	m.host.Register(service.Service{Name: "spools", Calls: []service.Call{
-		service.Handle(callTestSpool, service.Frontends, m.testForFrontend),
-		service.Handle(callSpoolTested, service.Coordinators, m.spoolTested),
+		callTestSpool.Handle(m.testForFrontend),
+		callSpoolTested.Handle(m.spoolTested),
 	}})
 }
 
@@ -73,49 +73,42 @@ func (k spoolKnowledge) failing(now time.Time) bool {
 }
 
 // due reports whether to request a test. The leader may respond with one from before an error, so each error causes two.
-func (k spoolKnowledge) due(now, lastError time.Time) bool {
-	if k.waiting || now.Sub(k.requested) < spoolRetest || now.Sub(k.received) < spoolRetest { // it would get the same test again
+func (k spoolKnowledge) due(now, requested, lastError time.Time) bool {
+	if now.Sub(requested) < spoolRetest || now.Sub(k.received) < spoolRetest { // it would get the same test again
 		return false
 	}
-	return k.failing(now) || !lastError.IsZero() && (k.untested || k.requested.Before(lastError.Add(spoolRetest)))
+	return k.failing(now) || !lastError.IsZero() && (k.untested || requested.Before(lastError.Add(spoolRetest)))
 }
 
-// watchSpools requests the tests that are due. Without storage errors there are none.
-func (m *Monitor) watchSpools() {
+// spoolDue requests no test without storage errors.
+func spoolDue(server mbox.Server, set *backend.Set, s *Slot[spoolKnowledge]) bool {
+	return s.State.due(time.Now(), s.Began, set.SpoolErrors(server).At) && !set.Broken(server, backend.IMAP)
+}
+
+func (m *Monitor) watchedSpools() map[mbox.Server]*backend.Set {
 	set := m.cfg.Set()
 	if set == nil {
-		return
+		return nil
 	}
-	servers := m.unfenced(m.cfg.InUse())
 
-	m.spools.mu.Lock()
-	defer m.spools.mu.Unlock()
-	maps.DeleteFunc(m.spools.known, func(server mbox.Server, _ spoolKnowledge) bool { return !slices.Contains(servers, server) })
-	for _, server := range servers {
-		k := m.spools.known[server]
-		if !k.due(time.Now(), set.SpoolErrors(server).At) || set.Broken(server, backend.IMAP) {
-			continue
-		}
-		k.waiting, k.requested = true, time.Now()
-		m.spools.known[server] = k
-		m.host.Go(func(ctx context.Context) { m.requestSpoolTest(ctx, set, server) })
+	all := make(map[mbox.Server]*backend.Set)
+	for _, server := range m.unfenced(m.cfg.InUse()) {
+		all[server] = set
 	}
+	return all
 }
 
-func (m *Monitor) requestSpoolTest(ctx context.Context, set *backend.Set, server mbox.Server) {
+func (m *Monitor) requestSpoolTest(ctx context.Context, server mbox.Server, set *backend.Set, s *Slot[spoolKnowledge]) {
 	ctx, cancel := context.WithTimeout(ctx, spoolTestLimit)
 	defer cancel()
-	var spool backendcheck.Spool
-	err := m.host.CallLeader(ctx, callTestSpool, spoolRequest{server, set.SpoolErrors(server).Reply}, &spool)
+	spool, err := callTestSpool.Leader(ctx, m.host, spoolRequest{server, set.SpoolErrors(server).Reply})
 
 	m.spools.mu.Lock()
 	defer m.spools.mu.Unlock()
-	k := m.spools.known[server]
-	k.waiting, k.untested = false, err != nil
+	s.State.untested = err != nil
 	if err == nil {
-		k.spool, k.received = spool, time.Now()
+		s.State.spool, s.State.received = spool, time.Now()
 	}
-	m.spools.known[server] = k
 }
 
 func (m *Monitor) spoolTested(_ context.Context, _ identity.Member, r spoolReport) (service.None, error) {
@@ -125,9 +118,7 @@ func (m *Monitor) spoolTested(_ context.Context, _ identity.Member, r spoolRepor
 
 	m.spools.mu.Lock()
 	defer m.spools.mu.Unlock()
-	k := m.spools.known[r.Server]
-	k.spool, k.received, k.untested = r.Spool, time.Now(), false
-	m.spools.known[r.Server] = k
+	m.spools.known.slot(r.Server).State = spoolKnowledge{spool: r.Spool, received: time.Now()}
 	return nil, nil
 }
 
@@ -135,7 +126,11 @@ func (m *Monitor) spoolTested(_ context.Context, _ identity.Member, r spoolRepor
 func (m *Monitor) spoolFault(set *backend.Set, server mbox.Server) spoolFault {
 	m.spools.mu.Lock()
 	defer m.spools.mu.Unlock()
-	return judgeSpool(time.Now(), m.spools.known[server], set.SpoolErrors(server))
+	var known spoolKnowledge
+	if s := m.spools.known.Slots[server]; s != nil {
+		known = s.State
+	}
+	return judgeSpool(time.Now(), known, set.SpoolErrors(server))
 }
 
 // SpoolFault returns this frontend's verdict on a spool with its advice, or "" if nothing is known against it.

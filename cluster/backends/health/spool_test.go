@@ -56,21 +56,20 @@ func TestWhenSpoolIsTested(t *testing.T) {
 	ago := func(seconds int) time.Time { return now.Add(-time.Duration(seconds) * time.Second) }
 
 	for name, c := range map[string]struct {
-		known     spoolKnowledge
-		lastError time.Time
-		due       bool
+		known                spoolKnowledge
+		requested, lastError time.Time
+		due                  bool
 	}{
 		"idle":                       {},
 		"an error":                   {lastError: now, due: true},
-		"a test is waiting":          {spoolKnowledge{waiting: true}, now, false},
-		"a stream of errors":         {spoolKnowledge{requested: ago(1)}, now, false},
-		"the test may have been old": {spoolKnowledge{requested: ago(4)}, ago(5), true},
-		"the last test is reused":    {spoolKnowledge{requested: ago(3), received: ago(2)}, now, false},
-		"it came after the error":    {spoolKnowledge{requested: ago(4)}, ago(8), false},
-		"it could not run":           {spoolKnowledge{requested: ago(4), untested: true}, ago(8), true},
-		"until the repair":           {known: spoolKnowledge{spool: backendcheck.Spool{fullPartition}, requested: ago(4), received: ago(4)}, due: true},
+		"a stream of errors":         {spoolKnowledge{}, ago(1), now, false},
+		"the test may have been old": {spoolKnowledge{}, ago(4), ago(5), true},
+		"the last test is reused":    {spoolKnowledge{received: ago(2)}, ago(3), now, false},
+		"it came after the error":    {spoolKnowledge{}, ago(4), ago(8), false},
+		"it could not run":           {spoolKnowledge{untested: true}, ago(4), ago(8), true},
+		"until the repair":           {known: spoolKnowledge{spool: backendcheck.Spool{fullPartition}, received: ago(4)}, requested: ago(4), due: true},
 	} {
-		if got := c.known.due(now, c.lastError); got != c.due {
+		if got := c.known.due(now, c.requested, c.lastError); got != c.due {
 			t.Errorf("%s: due is %v", name, got)
 		}
 	}

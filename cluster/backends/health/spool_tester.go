@@ -163,7 +163,7 @@ func (m *Monitor) runSpoolTest(ctx context.Context, server mbox.Server, t *spool
 		reason, advice := test.Explain("")
 		m.host.Log.Error("backend's spool is failing", "backend", server, "err", reason, "hint", advice)
 	}
-	_, _ = m.host.AskAll(ctx, callSpoolTested, spoolReport{server, test.Spool}) // a frontend that misses it has its own traffic
+	callSpoolTested.AskAll(ctx, m.host, spoolReport{server, test.Spool}) // a frontend that misses it has its own traffic
 }
 
 func (m *Monitor) testAsAdmin(ctx context.Context, server mbox.Server) (backendcheck.Spool, error) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -30,6 +29,7 @@ type watcher struct {
 	roster atomic.Pointer[roster]
 
 	mu       sync.Mutex
+	probes   Probe[endpoint, serviceFacts, repeats]
 	backends map[mbox.Server]*watched
 	own      *backend.Set  // of a coordinator that is no frontend
 	paired   []mbox.Server // that own probes
@@ -38,7 +38,6 @@ type watcher struct {
 
 // watched is one backend.
 type watched struct {
-	probes map[backend.Service]*probing
 	states map[string]admin.BackendStatus // by service
 	disk   diskReading
 	// recorded is the outage of the latest event, "" for none. seen is the latest one observed, first at seenAt.
@@ -48,72 +47,62 @@ type watched struct {
 	closed         bool      // for maintenance, during the recorded outage
 }
 
-// probing is the schedule of one service.
-type probing struct {
-	last    time.Time // when the latest probe began; zero makes one due
-	ended   time.Time
-	repeats int           // probes since the verdict changed
-	running chan struct{} // closed when the probe ends; nil if none runs
-	pace    float64       // shortens long intervals, so that frontends drift apart
+// repeats counts the probes of a service since its verdict changed.
+type repeats = int
+
+// serviceFacts decide when a service is probed.
+type serviceFacts struct {
+	backend.State
+	set      *backend.Set
+	roster   *roster
+	frontend bool
+	off      bool // see StopRoutineProbes
 }
 
 func (w *watcher) of(server mbox.Server) *watched {
 	if w.backends[server] == nil {
-		w.backends[server] = &watched{probes: make(map[backend.Service]*probing)}
+		w.backends[server] = new(watched)
 	}
 	return w.backends[server]
 }
 
-// watch probes the backends without waiting for traffic, and records the changes.
-func (m *Monitor) watch(ctx context.Context) {
-	for n, tick := 0, time.Tick(watchEvery); ; n++ {
-		if n%int(probeEvery/watchEvery) == 0 {
-			m.watcher.roster.Store(m.currentRoster())
-			m.watchPairs()
-		}
-		m.probeSilent()
-		m.forgetUnlisted()
-		m.inspectDue()
-		m.watchSpools()
-		m.ownView()
-		m.watcher.mu.Lock()
-		changed := m.watcher.changed
-		m.watcher.changed = nil
-		m.watcher.mu.Unlock()
-		m.announce(changed)
-		select {
-		case <-tick:
-		case <-ctx.Done():
-			return
-		}
-	}
+func (m *Monitor) registerServiceProbes() {
+	m.watcher.probes = Probe[endpoint, serviceFacts, repeats]{Every: watchEvery, Jitter: 0.25, Lock: &m.watcher.mu,
+		Targets: m.probedServices, Due: serviceDue, Run: m.probeService}
+	m.watcher.probes.Register(m)
 }
 
-// probeSilent probes the services that have been silent for their interval, and those that are slow or down.
-func (m *Monitor) probeSilent() {
-	roster, off, frontend := m.watcher.roster.Load(), m.probesOff.Load(), m.cfg.Set() != nil
-	m.startProbes(false, func(server mbox.Server, state backend.State, age time.Duration) bool {
-		p := m.watcher.backends[server].probes[state.Service]
-		every := roster.interval(server, state, p.repeats)
-		if every > optionalEvery || every > probeEvery && state.Service.Essential() {
-			every = time.Duration(float64(every) * p.pace)
-		}
+// recordChanges observes the backends without waiting for a query, and notifies the other nodes.
+func (m *Monitor) recordChanges() {
+	m.ownView()
+	m.watcher.mu.Lock()
+	changed := m.watcher.changed
+	m.watcher.changed = nil
+	m.watcher.mu.Unlock()
+	m.announce(changed)
+}
 
-		switch {
-		case p.last.IsZero():
-			return true
-		case state.Down():
-		case state.Delay > 0:
-			age = time.Since(p.ended)
-		case off:
-			return false
-		case !frontend:
-			every = max(every, witnessEvery)
-		default:
-			age = min(age, time.Since(state.HeardAt))
-		}
-		return age >= every-watchEvery/2
-	})
+// serviceDue chooses the services that have been silent for their interval, and those that are slow or down.
+func serviceDue(at endpoint, f serviceFacts, p *Slot[repeats]) bool {
+	age, every := time.Since(p.Began), f.roster.interval(at.server, f.State, p.State)
+	if every > optionalEvery || every > probeEvery && at.service.Essential() {
+		every = p.Shorten(every)
+	}
+
+	switch {
+	case p.Began.IsZero():
+		return true
+	case f.Down():
+	case f.Delay > 0:
+		age = time.Since(p.Ended)
+	case f.off:
+		return false
+	case !f.frontend:
+		every = max(every, witnessEvery)
+	default:
+		age = min(age, time.Since(f.HeardAt))
+	}
+	return age >= every-watchEvery/2
 }
 
 // targets returns what this node probes.
@@ -126,39 +115,24 @@ func (m *Monitor) targets() (set *backend.Set, servers []mbox.Server, served []b
 	return m.watcher.own, m.watcher.paired, []backend.Service{backend.IMAP}
 }
 
-// startProbes probes the services that are due, and returns a channel for each of them that is closed when its probe has
-// ended. due runs with m.watcher.mu held. together means that all frontends do this now.
-func (m *Monitor) startProbes(together bool, due func(server mbox.Server, state backend.State, age time.Duration) bool) (running []chan struct{}) {
+func (m *Monitor) probedServices() map[endpoint]serviceFacts {
 	set, servers, served := m.targets()
+	roster, frontend, off := m.watcher.roster.Load(), m.cfg.Set() != nil, m.probesOff.Load()
+
 	m.watcher.mu.Lock()
 	defer m.watcher.mu.Unlock()
+	all := make(map[endpoint]serviceFacts, len(servers)*len(served))
 	for _, server := range servers {
-		w, known := m.watcher.of(server), set.State(server)
+		m.watcher.of(server) // probeService ignores a backend without an entry, as one that has been forgotten
+		known := set.State(server)
 		for _, state := range withServices(known, served) {
-			p := w.probes[state.Service]
-			if p == nil {
-				// Whether a backend runs another service can be told only once IMAP or LMTP has a result.
-				if len(known) == 0 && !state.Service.Essential() && slices.ContainsFunc(served, backend.Service.Essential) {
-					continue
-				}
-				p = &probing{pace: 1 - rand.Float64()/4}
-				w.probes[state.Service] = p
+			// Whether a backend runs another service can be told only once IMAP or LMTP has a result.
+			if len(known) > 0 || state.Service.Essential() || !slices.ContainsFunc(served, backend.Service.Essential) {
+				all[endpoint{server, state.Service}] = serviceFacts{state, set, roster, frontend, off}
 			}
-			if !due(server, state, time.Since(p.last)) {
-				continue
-			}
-			if p.running == nil {
-				var delay time.Duration
-				if together {
-					delay = m.watcher.roster.Load().spread()
-				}
-				p.last, p.running = time.Now(), make(chan struct{})
-				m.host.Go(func(ctx context.Context) { m.runProbe(ctx, set, server, state.Service, p, delay) })
-			}
-			running = append(running, p.running)
 		}
 	}
-	return running
+	return all
 }
 
 // withServices adds an empty state for each of the services that has none.
@@ -171,22 +145,17 @@ func withServices(states []backend.State, served []backend.Service) []backend.St
 	return states
 }
 
-func (m *Monitor) runProbe(ctx context.Context, set *backend.Set, server mbox.Server, svc backend.Service, p *probing, delay time.Duration) {
-	select {
-	case <-time.After(delay):
-		set.Probe(ctx, server, svc)
-	case <-ctx.Done():
-	}
-	frontend := m.cfg.Set() == set
+func (m *Monitor) probeService(ctx context.Context, at endpoint, f serviceFacts, p *Slot[repeats]) {
+	f.set.Probe(ctx, at.server, at.service)
+
+	frontend := m.cfg.Set() == f.set
 	m.watcher.mu.Lock()
 	defer m.watcher.mu.Unlock()
-	close(p.running)
-	p.running, p.ended = nil, time.Now()
-	p.repeats++
-	if w := m.watcher.backends[server]; w != nil {
-		w.contact(set.State(server))
+	p.State++
+	if w := m.watcher.backends[at.server]; w != nil {
+		w.contact(f.set.State(at.server))
 		if frontend {
-			m.observe(set, server)
+			m.observe(f.set, at.server)
 		}
 	}
 }
@@ -195,12 +164,13 @@ func (m *Monitor) runProbe(ctx context.Context, set *backend.Set, server mbox.Se
 // Unless it is thorough, it leaves out the optional services that work: doctor, the console and failovers query often.
 func (m *Monitor) ping(ctx context.Context, only mbox.Server, thorough bool) {
 	fresh := min(max(time.Duration(m.watcher.roster.Load().frontends)*pingStep, pingMin), pingMax)
-	running := m.startProbes(true, func(server mbox.Server, state backend.State, age time.Duration) bool {
-		if server != cmp.Or(only, server) || age < fresh {
+	running := m.watcher.probes.round(true, func(at endpoint, state serviceFacts, p *Slot[repeats]) bool {
+		age := time.Since(p.Began)
+		if at.server != cmp.Or(only, at.server) || age < fresh {
 			return false
 		}
 		// A failover needs every service to be silent, so an old success must not hold it up.
-		imapDown := m.watcher.backends[server].states[backend.IMAP.String()].State == admin.BackendDown
+		imapDown := m.watcher.of(at.server).states[backend.IMAP.String()].State == admin.BackendDown
 		switch {
 		case state.Down(), imapDown && only != "" && !state.Absent:
 			return true
@@ -213,12 +183,7 @@ func (m *Monitor) ping(ctx context.Context, only mbox.Server, thorough bool) {
 	})
 	ctx, cancel := context.WithTimeout(ctx, pingWait)
 	defer cancel()
-	for _, done := range running {
-		select {
-		case <-done:
-		case <-ctx.Done():
-		}
-	}
+	running.await(ctx)
 }
 
 // forgetUnlisted drops what is known about servers that have no record, no registration and no configuration, so that

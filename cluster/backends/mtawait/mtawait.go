@@ -7,20 +7,17 @@ package mtawait
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"murder/cluster/backends"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
-	"murder/fsm"
 )
 
-const (
-	callUsage = "transport-map-usage"
-	// inUseFor is how long a lookup counts, so that a quiet night does not hide a transport map.
-	inUseFor = 24 * time.Hour
-)
+var callUsage = service.Method[service.None, usage]{Name: "transport-map-usage", Access: service.Coordinators}
+
+// inUseFor is how long a lookup counts, so that a quiet night does not hide a transport map.
+const inUseFor = 24 * time.Hour
 
 // Config connects the service to its node.
 type Config struct {
@@ -63,7 +60,7 @@ type frontend struct {
 // Register adds the service to a node that is being opened.
 func Register(h *service.Host, cfg Config) *Service {
 	s := &Service{host: h, cfg: cfg, lookups: openLookups(cfg.DataDir, h.Log)}
-	h.Register(service.Service{Name: "mta-wait", Calls: []service.Call{service.Handle(callUsage, service.Coordinators, s.localUsage)}})
+	h.Register(service.Service{Name: "mta-wait", Calls: []service.Call{callUsage.Handle(s.localUsage)}})
 	return s
 }
 
@@ -87,26 +84,12 @@ func (s *Service) Needed(ctx context.Context) Wait {
 	return decide(settle, s.askFrontends(ctx))
 }
 
-func (s *Service) askFrontends(ctx context.Context) []frontend {
-	var nodes []fsm.Node
-	for n := range s.host.State().Nodes {
-		if backends.ServesClients(n) {
-			nodes = append(nodes, n)
-		}
-	}
-
+func (s *Service) askFrontends(ctx context.Context) (list []frontend) {
 	ctx, cancel := context.WithTimeout(ctx, 3*service.CallTimeout)
 	defer cancel()
-	list := make([]frontend, len(nodes))
-	var wg sync.WaitGroup
-	for i, n := range nodes {
-		wg.Go(func() {
-			var u usage
-			err := s.host.Call(ctx, n.ID, n.Address, callUsage, nil, &u)
-			list[i] = frontend{n.ID, err == nil, u}
-		})
+	for _, r := range callUsage.Collect(ctx, s.host, service.Nodes(s.host.State(), backends.ServesClients), nil) {
+		list = append(list, frontend{r.Node.ID, r.Err == nil, r.Out})
 	}
-	wg.Wait()
 	return list
 }
 

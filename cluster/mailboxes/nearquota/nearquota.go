@@ -6,7 +6,6 @@ package nearquota
 
 import (
 	"context"
-	"net/http"
 	"sync"
 	"time"
 
@@ -18,11 +17,10 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callList = "near-quota"
-	// patience is how long a request waits for the readings that it has started.
-	patience = 700 * time.Millisecond
-)
+var callList = service.Method[service.None, admin.NearQuota]{Name: "near-quota", Access: service.Frontends}
+
+// patience is how long a request waits for the readings that it has started.
+const patience = 700 * time.Millisecond
 
 // Service reads the quotas on the leader, and queries the leader elsewhere.
 type Service struct {
@@ -39,20 +37,17 @@ type Service struct {
 func (s *Service) Register(h *service.Host, registry *backends.Registry) {
 	s.host, s.admin = h, registry.Admin(backends.ReachInService)
 	// A frontend learns nothing new: it can read each user's quota as their proxy.
-	h.Register(service.Service{Name: "near-quota", Calls: []service.Call{service.Handle(callList, service.Frontends, s.list)}})
+	h.Register(service.Service{Name: "near-quota", Calls: []service.Call{callList.Handle(s.list)}})
 }
 
 // Routes returns the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "GET", Path: admin.PathNearQuota, Access: admin.AccessRead,
-		Summary: "List the [users near their quota](console.md#users-near-their-quota). Repeat it while a backend is `running`."},
-		func(ctx context.Context, _ *http.Request, _ admin.None) (list admin.NearQuota, err error) {
-			if !s.host.Member() {
-				return list, service.ErrNotMember
-			}
-			err = s.host.CallLeader(ctx, callList, nil, &list)
-			return list, err
-		})}
+	return []admin.Route{admin.ListNearQuota.Handle(func(ctx context.Context, _ admin.None) (list admin.NearQuota, err error) {
+		if !s.host.Member() {
+			return list, service.ErrNotMember
+		}
+		return callList.Leader(ctx, s.host, nil)
+	})}
 }
 
 func (s *Service) list(ctx context.Context, _ identity.Member, _ service.None) (admin.NearQuota, error) {

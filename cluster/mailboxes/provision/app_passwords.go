@@ -15,7 +15,7 @@ import (
 
 // App passwords are in a file that the operator copies to each frontend, or in the site's database. So a coordinator can
 // only report them.
-const callAppPasswords = "provision-app-passwords"
+var callAppPasswords = service.Method[appPasswordQuery, []appPassword]{Name: "provision-app-passwords", Access: service.Coordinators, NotToAgents: true}
 
 // databaseTimeout ends before Gather gives up, so that a hung database is not taken for a frontend that is down.
 const databaseTimeout = 2 * service.CallTimeout
@@ -64,14 +64,11 @@ type appPasswordReport struct {
 }
 
 func (s *Service) appPasswords(ctx context.Context, q appPasswordQuery) (r appPasswordReport) {
-	found, missing, err := service.Gather[appPassword](ctx, s.host, callAppPasswords, q)
-	if err != nil {
-		return appPasswordReport{unchecked: []string{"the frontends"}}
-	}
+	found := service.Survey(ctx, s.host, callAppPasswords, q)
 
 	var steps []string
 	nodes := make(map[string][]string) // by command
-	for _, p := range found {
+	for _, p := range found.Items {
 		switch {
 		case p.Error != "":
 			r.outage = fmt.Sprintf("%s: %.300s", p.Node, p.Error)
@@ -87,6 +84,6 @@ func (s *Service) appPasswords(ctx context.Context, q appPasswordQuery) (r appPa
 		steps = append(steps, "on "+strings.Join(at, ", ")+": "+command)
 	}
 	slices.Sort(steps)
-	r.revoke, r.unchecked = strings.Join(slices.Compact(steps), "\nand "), slices.Sorted(maps.Keys(missing))
+	r.revoke, r.unchecked = strings.Join(slices.Compact(steps), "\nand "), slices.Sorted(maps.Keys(found.Missing))
 	return r
 }

@@ -2,6 +2,7 @@ package provision
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -16,10 +17,12 @@ import (
 
 // A coordinator reads the placement settings and the accounts from a frontend. Those only choose among the backends that
 // the coordinator itself has found eligible.
-const (
-	callPlacement = "provision-placement"
-	callAccounts  = "provision-accounts"
+var (
+	callPlacement = service.Method[service.None, []frontendPlacement]{Name: "provision-placement", Access: service.Coordinators, NotToAgents: true}
+	callAccounts  = service.Method[[]mbox.UserID, map[mbox.UserID]Account]{Name: "provision-accounts", Access: service.Coordinators, NotToAgents: true}
+)
 
+const (
 	maxAccounts     = 50 // in one call
 	accountsTimeout = 30 * time.Second
 )
@@ -71,24 +74,25 @@ func (s *Service) serveAccounts(ctx context.Context, _ identity.Member, users []
 // readPlacement returns the settings of the first frontend that responds, and its accounts of some users. A site without
 // frontends has the default settings.
 func (s *Service) readPlacement(ctx context.Context, d directory, users []mbox.UserID) (placement.Snapshot, map[mbox.UserID]Account, error) {
-	replies, _, err := service.Gather[frontendPlacement](ctx, s.host, callPlacement, nil)
+	replies := service.Survey(ctx, s.host, callPlacement, nil).Items
 	hasFrontends := slices.ContainsFunc(slices.Collect(d.Nodes), func(n fsm.Node) bool { return n.Role == fsm.RoleFrontend })
-	if err == nil && len(replies) == 0 && hasFrontends {
-		err = outcome.Refuse("no frontend has sent its placement rules: start one, or choose a backend with --backend")
+	if len(replies) == 0 && hasFrontends {
+		return placement.Snapshot{}, nil, outcome.Refuse("no frontend has sent its placement rules: start one, or choose a backend with --backend")
 	}
-	if err != nil || len(replies) == 0 {
-		return placement.Snapshot{}, nil, err
+	if len(replies) == 0 {
+		return placement.Snapshot{}, nil, nil
 	}
 
 	node, _ := d.Node(replies[0].Node)
 	accounts := make(map[mbox.UserID]Account)
 	for batch := range slices.Chunk(users, maxAccounts) {
 		call, cancel := context.WithTimeout(ctx, accountsTimeout)
-		err := s.host.Call(call, node.ID, node.Address, callAccounts, batch, &accounts)
+		some, err := callAccounts.Call(call, s.host, node, batch)
 		cancel()
 		if err != nil {
 			return placement.Snapshot{}, nil, outcome.Refuse("%s cannot look up whether the accounts name a backend (%v): try again, or choose one with --backend", node.ID, err)
 		}
+		maps.Copy(accounts, some)
 	}
 	return replies[0].Settings, accounts, nil
 }

@@ -62,10 +62,10 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	s.modes.delayed = make(map[mbox.Server]time.Time)
 	s.releasing = make(chan struct{}, 1)
 	h.Register(service.Service{Name: "provision", Lead: s.followReuses, Findings: s.findings, Calls: []service.Call{
-		service.Handle(callRelease, service.Frontends, s.serveRelease),
-		service.Handle(callPlacement, service.Coordinators, s.servePlacement).NotToAgents(),
-		service.Handle(callAccounts, service.Coordinators, s.serveAccounts).NotToAgents(),
-		service.Handle(callAppPasswords, service.Coordinators, s.serveAppPasswords).NotToAgents(),
+		callRelease.Handle(s.serveRelease),
+		callPlacement.Handle(s.servePlacement),
+		callAccounts.Handle(s.serveAccounts),
+		callAppPasswords.Handle(s.serveAppPasswords),
 	}})
 }
 

@@ -14,10 +14,9 @@ import (
 
 // Frontends have the leader release the names that change hands over IMAP. The leader decides from the map alone, and touches
 // no name that has an inbox.
-const (
-	callRelease    = "provision-release"
-	releaseTimeout = time.Minute
-)
+var callRelease = service.Method[nameChange, service.None]{Name: "provision-release", Access: service.Frontends}
+
+const releaseTimeout = time.Minute
 
 type nameChange struct {
 	Inbox mbox.Name `json:"inbox"`
@@ -46,7 +45,8 @@ func (s *Service) requestRelease(ctx context.Context, c nameChange) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
-	return s.host.CallLeader(ctx, callRelease, c, nil)
+	_, err := callRelease.Leader(ctx, s.host, c)
+	return err
 }
 
 // serveRelease handles one name at a time. A client's parallel logins all request the same, and SharesFiles must not overlap.

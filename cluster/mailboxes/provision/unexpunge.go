@@ -46,7 +46,7 @@ type UnexpungeReport struct {
 	Applied     bool              `json:"applied"`
 }
 
-func (s *Service) unexpunge(ctx context.Context, _ *http.Request, req UnexpungeRequest) (UnexpungeReport, error) {
+func (s *Service) unexpunge(ctx context.Context, req UnexpungeRequest) (UnexpungeReport, error) {
 	defer s.unexpunges.Add(-1)
 	if s.unexpunges.Add(1) > maxUnexpunges {
 		return UnexpungeReport{}, outcome.Refuse("%s is already working on %d restores: try again later", s.host.ID, maxUnexpunges)

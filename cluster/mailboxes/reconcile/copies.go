@@ -14,7 +14,6 @@ import (
 )
 
 const (
-	copiesPath = "/v1/copies"
 	// maxCopies limits names times servers in one request.
 	maxCopies = 200
 )
@@ -47,11 +46,6 @@ func (c Copy) Summary() string {
 		return at + ": 0 messages"
 	}
 	return fmt.Sprintf("%s: %s, last arrival %s", at, admin.Count(c.Messages, "message"), c.LastArrival.Local().Format(time.DateTime))
-}
-
-// Copies asks the coordinator that client is connected to. The result is ordered by name, then by server.
-func Copies(ctx context.Context, client *admin.Client, req CopiesRequest) ([]Copy, error) {
-	return admin.Call[[]Copy](ctx, client, "POST", copiesPath, req)
 }
 
 func (s *Service) copies(ctx context.Context, req CopiesRequest) ([]Copy, error) {

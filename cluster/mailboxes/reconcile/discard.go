@@ -19,8 +19,6 @@ import (
 	"murder/internal/mbox"
 )
 
-const discardPath = "/v1/discard"
-
 // DiscardRequest asks to delete a backend's copy of a mailbox, and of all below it.
 type DiscardRequest struct {
 	Name   string `json:"name"`
@@ -40,11 +38,6 @@ type DiscardReport struct {
 	Plan        string `json:"plan"`
 	Fingerprint string `json:"fingerprint"`
 	Applied     bool   `json:"applied"`
-}
-
-// Discard plans or applies a request on the coordinator that client is connected to.
-func Discard(ctx context.Context, client *admin.Client, req DiscardRequest) (DiscardReport, error) {
-	return admin.Call[DiscardReport](ctx, client, "POST", discardPath, req)
 }
 
 // discarding is one request in progress.

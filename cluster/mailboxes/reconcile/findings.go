@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends"
 	"murder/cluster/peer/identity"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -73,11 +71,11 @@ func (l *leader) findings() (list []admin.Finding) {
 					admin.Run(admin.Suggest("backend rename", server)+" "+admin.ShellWord(r.Servername)).
 						When("if it was renamed")),
 				"is not reconciled: %s", r.Error)
-		case r.Error == backends.ErrNotNamed.Error():
+		case r.ErrorCode == admin.CodeUnknownServer:
 			add(false, "reconcile", name,
 				admin.Diagnose("unknown-server", name+" is not reconciled", admin.UnknownServerSteps(name)...),
 				"is not reconciled: %s", r.Error)
-		case strings.Contains(r.Error, cyrusadmin.ErrTooOld.Error()):
+		case r.ErrorCode == admin.CodeCyrusTooOld:
 			add(false, "reconcile", name,
 				admin.Diagnose("too-old", name+" is not reconciled", admin.Do(cyrusadmin.OldAdvice)),
 				"is not reconciled, which needs Cyrus 3.0 or later")

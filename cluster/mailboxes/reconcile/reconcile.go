@@ -10,7 +10,6 @@ package reconcile
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -28,13 +27,14 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callWork   = "reconcile-work"   // leader to worker
-	callReady  = "reconcile-ready"  // leader to worker
-	callRound  = "reconcile-round"  // an operator's request, to the leader
-	callNotify = "reconcile-notify" // any node to the leader
+var (
+	callWork   = service.Method[task, Report]{Name: "reconcile-work", Access: service.Coordinators}                // leader to worker
+	callReady  = service.Method[service.None, service.None]{Name: "reconcile-ready", Access: service.Coordinators} // leader to worker
+	callRound  = service.Method[mbox.Server, Report]{Name: "reconcile-round", Access: service.AnyMember}           // an operator's request, to the leader
+	callNotify = service.Method[notification, bool]{Name: "reconcile-notify", Access: service.AnyMember}           // any node to the leader
+)
 
-	roundPath = "/v1/reconcile"
+const (
 	// roundLimit is far above the minutes that the largest backend takes.
 	roundLimit = time.Hour
 	// pushWait is how long the end of a push waits for its round. Cyrus waits for ten seconds (client_timeout).
@@ -72,20 +72,20 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	h.Register(service.Service{
 		Name: "reconcile", Lead: s.lead, Findings: s.findings, Metrics: s.metrics,
 		Calls: []service.Call{
-			service.Handle(callReady, service.Coordinators, func(context.Context, identity.Member, service.None) (service.None, error) {
+			callReady.Handle(func(context.Context, identity.Member, service.None) (service.None, error) {
 				return nil, s.unable()
 			}),
-			service.Handle(callWork, service.Coordinators, func(ctx context.Context, _ identity.Member, t task) (Report, error) {
+			callWork.Handle(func(ctx context.Context, _ identity.Member, t task) (Report, error) {
 				return s.work(ctx, t), nil
 			}),
-			service.Handle(callRound, service.AnyMember, func(ctx context.Context, _ identity.Member, server mbox.Server) (Report, error) {
+			callRound.Handle(func(ctx context.Context, _ identity.Member, server mbox.Server) (Report, error) {
 				l, err := s.leading()
 				if err != nil {
 					return Report{}, err
 				}
 				return l.roundNow(ctx, server)
 			}),
-			service.Handle(callNotify, service.AnyMember, func(ctx context.Context, peer identity.Member, n notification) (bool, error) {
+			callNotify.Handle(func(ctx context.Context, peer identity.Member, n notification) (bool, error) {
 				l, err := s.leading()
 				if err != nil {
 					return false, err
@@ -128,7 +128,7 @@ func (s *Service) unable() error {
 func (s *Service) dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {
 	c, err := s.admin.Dial(ctx, server)
 	if errors.Is(err, backends.ErrNotNamed) {
-		return nil, backends.ErrNotNamed // findings compares this text, also in the reports of older nodes
+		return nil, backends.ErrNotNamed // without the advice, which the finding has; a 0.6.0 leader compares this text
 	}
 	return c, err
 }
@@ -170,7 +170,8 @@ func (s *Service) Pushed(ctx context.Context, server mbox.Server, listed uint64,
 	}
 	ctx, cancel := context.WithTimeout(ctx, pushWait+2*service.CallTimeout)
 	defer cancel()
-	return s.host.CallLeader(ctx, callNotify, n, &decided) == nil && decided
+	decided, err := callNotify.Leader(ctx, s.host, n)
+	return err == nil && decided
 }
 
 func (s *Service) notify(n notification) {
@@ -183,7 +184,7 @@ func (s *Service) notify(n notification) {
 		defer func() { <-s.notifying }()
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
-		if err := s.host.CallLeader(ctx, callNotify, n, nil); err != nil {
+		if _, err := callNotify.Leader(ctx, s.host, n); err != nil {
 			s.host.Log.Debug("the leader was not asked to reconcile", "backend", n.Server, "err", err)
 		}
 	})
@@ -196,28 +197,27 @@ type RoundRequest struct {
 	Accept []string `json:"accept,omitempty"`
 }
 
+// The endpoints of Routes.
+var (
+	Run = admin.Endpoint[RoundRequest, Report]{Method: "POST", Path: "/v1/reconcile", Event: "reconciled with the map", Access: admin.AccessAdmin, Timeout: roundLimit,
+		Summary: "Compare the map with a backend now, and repair the map."}
+	Copies = admin.Endpoint[CopiesRequest, []Copy]{Method: "POST", Path: "/v1/copies", ReadOnly: true, Access: admin.AccessAdmin, Timeout: roundLimit,
+		Summary: "Count the messages in the copies that backends have of a mailbox. On a coordinator."}
+	Discard = admin.Endpoint[DiscardRequest, DiscardReport]{Method: "POST", Path: "/v1/discard", Subject: "a copy of", Event: "deleted", Access: admin.AccessAdmin, Timeout: roundLimit,
+		Summary: "Plan or apply the deletion of a copy that the map does not use. On a coordinator."}
+)
+
 // Routes returns the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "POST", Path: roundPath, Event: "reconciled with the map", Access: admin.AccessAdmin, Timeout: roundLimit,
-			Summary: "Compare the map with a backend now, and repair the map."},
-			func(ctx context.Context, _ *http.Request, req RoundRequest) (Report, error) {
-				if err := s.accept(ctx, mbox.Server(req.Server), req.Accept); err != nil {
-					return Report{}, err
-				}
-				return s.Round(ctx, mbox.Server(req.Server))
-			}),
-		admin.JSON(admin.Route{Method: "POST", Path: copiesPath, ReadOnly: true, Access: admin.AccessAdmin, Timeout: roundLimit,
-			Summary: "Count the messages in the copies that backends have of a mailbox. On a coordinator."},
-			func(ctx context.Context, _ *http.Request, req CopiesRequest) ([]Copy, error) {
-				return s.copies(ctx, req)
-			}),
-		admin.JSON(admin.Route{Method: "POST", Path: discardPath, Subject: "a copy of", Event: "deleted", Access: admin.AccessAdmin, Timeout: roundLimit,
-			Summary: "Plan or apply the deletion of a copy that the map does not use. On a coordinator."},
-			func(ctx context.Context, _ *http.Request, req DiscardRequest) (DiscardReport, error) {
-				req.By = admin.CallerOf(ctx).Operator(req.By)
-				return s.discard(ctx, req)
-			}),
+		Run.Handle(func(ctx context.Context, req RoundRequest) (Report, error) {
+			if err := s.accept(ctx, mbox.Server(req.Server), req.Accept); err != nil {
+				return Report{}, err
+			}
+			return s.Round(ctx, mbox.Server(req.Server))
+		}),
+		Copies.Handle(s.copies),
+		Discard.Handle(s.discard),
 	}
 }
 
@@ -229,11 +229,5 @@ func (s *Service) Round(ctx context.Context, server mbox.Server) (r Report, err 
 	if _, err := s.host.Barrier(ctx); err != nil { // fails quickly without a leader
 		return r, err
 	}
-	err = s.host.CallLeader(ctx, callRound, server, &r)
-	return r, err
-}
-
-// Run asks the node that client is connected to for a round.
-func Run(ctx context.Context, client *admin.Client, server string, accept ...string) (Report, error) {
-	return admin.Call[Report](ctx, client, "POST", roundPath, RoundRequest{Server: server, Accept: accept})
+	return callRound.Leader(ctx, s.host, server)
 }

@@ -40,8 +40,9 @@ type Report struct {
 	Postponed  int   `json:"postponed"`  // their records changed during the round, or are in a move, so another follows
 
 	// Error says why the round is incomplete. Skipped says why there was none.
-	Error   string `json:"error,omitempty"`
-	Skipped string `json:"skipped,omitempty"`
+	Error     string          `json:"error,omitempty"`
+	ErrorCode admin.ErrorCode `json:"error_code,omitempty"`
+	Skipped   string          `json:"skipped,omitempty"`
 	// Permanent says that the error needs a change of configuration.
 	Permanent bool `json:"permanent,omitempty"`
 	// Servername is the name of the server that answered, if it is not Server.
@@ -68,6 +69,12 @@ func (r *Report) fail(err error) {
 		r.Servername = misnamed.Got
 	}
 	r.Permanent = isPermanent(err)
+	switch {
+	case errors.Is(err, backends.ErrNotNamed):
+		r.ErrorCode = admin.CodeUnknownServer
+	case errors.Is(err, cyrusadmin.ErrTooOld):
+		r.ErrorCode = admin.CodeCyrusTooOld
+	}
 }
 
 // isPermanent reports whether retrying soon is pointless.

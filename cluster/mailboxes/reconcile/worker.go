@@ -36,7 +36,8 @@ func (l *leader) delegate(ctx context.Context, worker fsm.Node, t task) (r Repor
 	ready := func(limit time.Duration) error {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		return l.host.Call(ctx, worker.ID, worker.Address, callReady, nil, nil)
+		_, err := callReady.Call(ctx, l.host, worker, nil)
+		return err
 	}
 	if err := ready(service.CallTimeout); err != nil {
 		return r, err
@@ -46,6 +47,5 @@ func (l *leader) delegate(ctx context.Context, worker fsm.Node, t task) (r Repor
 		}
 		cancel()
 	}()
-	err = l.host.Call(ctx, worker.ID, worker.Address, callWork, t, &r)
-	return r, err
+	return callWork.Call(ctx, l.host, worker, t)
 }

@@ -42,31 +42,23 @@ type searcher struct {
 func Routes(cfg Config) []admin.Route {
 	s := &searcher{Config: cfg}
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "GET", Path: "/v1/search", Access: admin.AccessRead,
-			Summary: "Find users and shared folders by a part of their name or by a mail address, 50 at a time.",
-			Query: []admin.Param{
-				{Name: "q", Summary: "the text to find, in any case"},
-				{Name: "server", Summary: "only at this backend"},
-				{Name: "state", Summary: "`reserved`, `conflict` or `missing`: all mailboxes in that state, including users' folders"},
-				{Name: "offset", Summary: "hits to skip, at most 10000"},
-			}},
-			func(ctx context.Context, r *http.Request, _ admin.None) (admin.SearchResult, error) {
-				v := r.URL.Query()
-				offset, err := strconv.Atoi(cmp.Or(v.Get("offset"), "0"))
-				q := admin.SearchQuery{Text: strings.TrimSpace(v.Get("q")), Server: v.Get("server"), State: v.Get("state"), Offset: offset}
-				problem := ""
-				switch {
-				case err != nil || offset < 0 || offset > maxOffset:
-					problem = "offset must be a number from 0 to 10000: narrow the search instead"
-				case !slices.Contains([]string{"", "reserved", "conflict", "missing"}, q.State):
-					problem = "state must be reserved, conflict or missing"
-				case len(q.Text) > mbox.MaxNameLen:
-					problem = "the search text is longer than any mailbox name"
-				default:
-					return s.search(ctx, q), nil
-				}
-				return admin.SearchResult{}, &admin.Error{Code: http.StatusBadRequest, Message: problem}
-			}),
+		admin.Search.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (admin.SearchResult, error) {
+			v := r.URL.Query()
+			offset, err := strconv.Atoi(cmp.Or(v.Get("offset"), "0"))
+			q := admin.SearchQuery{Text: strings.TrimSpace(v.Get("q")), Server: v.Get("server"), State: v.Get("state"), Offset: offset}
+			problem := ""
+			switch {
+			case err != nil || offset < 0 || offset > maxOffset:
+				problem = "offset must be a number from 0 to 10000: narrow the search instead"
+			case !slices.Contains([]string{"", "reserved", "conflict", "missing"}, q.State):
+				problem = "state must be reserved, conflict or missing"
+			case len(q.Text) > mbox.MaxNameLen:
+				problem = "the search text is longer than any mailbox name"
+			default:
+				return s.search(ctx, q), nil
+			}
+			return admin.SearchResult{}, &admin.Error{Code: http.StatusBadRequest, Message: problem}
+		}),
 	}
 }
 

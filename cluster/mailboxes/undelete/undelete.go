@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -19,9 +18,6 @@ import (
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
-
-// Path is the route's path. It takes POST.
-const Path = "/v1/undelete"
 
 // Request names a deleted folder or user.
 type Request struct {
@@ -184,9 +180,11 @@ func blockedByConversations(c *cyrusadmin.Client, err error) bool {
 	return ok && c.HasConversations() && strings.Contains(refusal.Text, "Invalid mailbox name")
 }
 
+// Undelete is the endpoint of Routes.
+var Undelete = admin.Endpoint[Request, Report]{Method: "POST", Path: "/v1/undelete", Access: admin.AccessHelpDesk, Timeout: time.Hour, Event: "undeleted",
+	Summary: "Plan or apply the return of a deleted folder or user that Cyrus has kept. On a coordinator."}
+
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessHelpDesk, Timeout: time.Hour, Event: "undeleted",
-		Summary: "Plan or apply the return of a deleted folder or user that Cyrus has kept. On a coordinator."},
-		func(ctx context.Context, _ *http.Request, req Request) (Report, error) { return s.undelete(ctx, req) })}
+	return []admin.Route{Undelete.Handle(s.undelete)}
 }

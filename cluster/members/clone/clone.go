@@ -16,6 +16,7 @@ import (
 
 	"murder/cluster/peer/outcome"
 	"murder/cluster/peer/transport"
+	"murder/cluster/service"
 )
 
 // Error tells a copy why it must not run.
@@ -34,7 +35,7 @@ func (e *Error) Error() string {
 // ExitCode keeps systemd from restarting the copy, which would take over when the original next restarts.
 func (e *Error) ExitCode() int { return outcome.ExitCorrupt }
 
-const claimCall = "claim"
+var claimCall = service.Method[claim, verdict]{Name: "claim", Access: service.AnyMember}
 
 // claim is a process's statement that it is the node of its certificate.
 type claim struct {
@@ -76,7 +77,7 @@ func ask(ctx context.Context, port *transport.Port, node, addr string) (v verdic
 		if peer != node && !l.Coordinator { // a learner that has got this address must not stop the node
 			return
 		}
-		_ = l.Call(ctx, claimCall, claim{port.Advertise, port.Instance}, &v)
+		v, _ = claimCall.OnLink(ctx, l, claim{port.Advertise, port.Instance})
 		if peer == node && l.Instance != port.Instance { // an older release does not know the call
 			v.Original = addr
 		}

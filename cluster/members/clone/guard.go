@@ -49,7 +49,7 @@ func New(h *service.Host, n Node) *Guard {
 	g := &Guard{host: h, node: n, refused: make(map[string]sighting)}
 	h.Register(service.Service{
 		Name: "clone", Core: true, Run: g.watch, Findings: g.findings,
-		Calls: []service.Call{service.Handle(claimCall, service.AnyMember, g.answer)},
+		Calls: []service.Call{claimCall.Handle(g.answer)},
 	})
 	return g
 }
@@ -129,8 +129,8 @@ func (g *Guard) occupied(ctx context.Context, node, address string, c claim) (ot
 		case c.Instance != "":
 			other = l.Instance != c.Instance
 		default: // the claimant is known only by the address that it advertises
-			var s admin.NodeStatus
-			other = l.Call(ctx, "status", struct{}{}, &s) != nil || s.Address != c.Address
+			s, err := service.CallStatus.OnLink(ctx, l, struct{}{})
+			other = err != nil || s.Address != c.Address
 		}
 	})
 	return other

@@ -14,6 +14,7 @@ import (
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/transport"
 	"murder/cluster/service"
+	"murder/fsm"
 )
 
 // Raft by itself waits for a silent leader to be given up twice, by the candidate and by who is to vote for
@@ -70,12 +71,12 @@ type Watcher struct {
 	yield yielding
 }
 
-const callName = "leader-gone"
+var callName = service.Method[goneRequest, goneAnswer]{Name: "leader-gone", Access: service.Coordinators}
 
 // New registers the election service.
 func New(h *service.Host, n Node) *Watcher {
 	w := &Watcher{host: h, node: n}
-	s := service.Service{Name: "election", Core: true, Calls: []service.Call{service.Handle(callName, service.Coordinators, w.mayStandIn)}}
+	s := service.Service{Name: "election", Core: true, Calls: []service.Call{callName.Handle(w.mayStandIn)}}
 	if h.Role == identity.Coordinator {
 		s.Run = w.watchLeaderLink
 	}
@@ -250,32 +251,25 @@ func (w *Watcher) othersYield(ctx context.Context, req goneRequest) bool {
 	ctx, cancel := context.WithTimeout(ctx, askGoneLimit)
 	defer cancel()
 	voters := lead.Voters(w.node.Raft())
-	answers := make(chan bool, len(voters))
-	votes := false
+	need, votes := len(voters)/2+1, false
+	var others []fsm.Node
 	for _, s := range voters {
-		id := string(s.ID)
-		switch id {
+		switch id := string(s.ID); id {
 		case req.Leader:
-			answers <- false
-			continue
 		case w.host.ID:
-			votes = true
-			answers <- true
-			continue
-		}
-		w.host.Go(func(context.Context) {
-			var a goneAnswer
-			err := w.host.Call(ctx, id, string(s.Address), callName, req, &a)
-			answers <- err == nil && a.Yields
-		})
-	}
-	need := len(voters)/2 + 1
-	for range voters {
-		if <-answers {
-			if need--; need == 0 {
-				return votes
-			}
+			need, votes = need-1, true
+		default:
+			others = append(others, fsm.Node{ID: id, Address: string(s.Address)})
 		}
 	}
-	return false
+
+	for r := range callName.Each(ctx, w.host, others, req) {
+		if r.Err == nil && r.Out.Yields {
+			need--
+		}
+		if need == 0 {
+			break
+		}
+	}
+	return votes && need == 0
 }

@@ -6,11 +6,9 @@ package isolation
 
 import (
 	"context"
-	"encoding/json"
 	"sync/atomic"
 	"time"
 
-	"murder/cluster/admin"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -76,21 +74,14 @@ func (s survey) isolated() bool {
 }
 
 func (s *Service) survey(ctx context.Context) (result survey) {
-	replies, err := s.host.AskAll(ctx, "status", service.None(nil))
-	if err != nil {
-		return survey{}
-	}
-
-	for _, reply := range replies {
-		if node, _ := s.host.State().Node(reply.Node); node.Role != fsm.RoleCoordinator {
+	for _, r := range service.CallStatus.AskAll(ctx, s.host, struct{}{}) {
+		if r.Node.Role != fsm.RoleCoordinator {
 			result.learners++
 		}
 
-		var status admin.NodeStatus
-		err := json.Unmarshal(reply.Body, &status)
 		switch {
-		case err != nil, reply.Node == s.host.ID:
-		case status.Leader == "", status.Leader == s.host.ID:
+		case r.Err != nil, r.Node.ID == s.host.ID:
+		case r.Out.Leader == "", r.Out.Leader == s.host.ID:
 			result.leaderless++
 		default:
 			result.withLeader++

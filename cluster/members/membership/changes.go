@@ -253,7 +253,7 @@ func (m *Members) drain(ctx context.Context, rec fsm.Node, do string) error {
 	}
 	l, err := m.Links.Get(ctx, rec.ID, rec.Address)
 	if err == nil {
-		err = l.Call(ctx, do, struct{}{}, nil)
+		_, err = CallDrain(do).OnLink(ctx, l, struct{}{})
 	}
 	if err == nil || outcome.ClassOf(err) == outcome.ClassRefused {
 		return err

@@ -5,17 +5,27 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/consensus/commit"
+	"murder/cluster/service"
 )
+
+// The leader serves these calls.
+var (
+	CallChange   = service.Method[Request, service.None]{Name: "member", Access: service.AnyMember}
+	CallFinalize = service.Method[struct{}, admin.FinalizeAnswer]{Name: "finalize", Access: service.Coordinators}
+)
+
+// CallDrain returns the call by which the leader has a node "drain" or "undrain".
+func CallDrain(do string) service.Method[struct{}, service.None] {
+	return service.Method[struct{}, service.None]{Name: do, Access: service.Coordinators}
+}
 
 // Client sends an operator's membership changes to the leader, from any node.
 type Client struct {
-	callLeader func(ctx context.Context, name string, in, out any) error
+	host *service.Host
 }
 
-// NewClient returns a client that uses service.Host.CallLeader.
-func NewClient(callLeader func(ctx context.Context, name string, in, out any) error) *Client {
-	return &Client{callLeader}
-}
+// NewClient returns a node's client.
+func NewClient(h *service.Host) *Client { return &Client{h} }
 
 // Promote makes a voter of a coordinator that has caught up. Without force it does not make the number of voters
 // even.
@@ -56,13 +66,12 @@ func (c *Client) Undrain(ctx context.Context, node string) error {
 func (c *Client) Finalize(ctx context.Context) (admin.FinalizeAnswer, error) {
 	ctx, cancel := commit.WithDeadline(ctx)
 	defer cancel()
-	var answer admin.FinalizeAnswer
-	err := c.callLeader(ctx, "finalize", struct{}{}, &answer)
-	return answer, err
+	return CallFinalize.Leader(ctx, c.host, struct{}{})
 }
 
 func (c *Client) changeMember(ctx context.Context, req Request) error {
 	ctx, cancel := commit.WithDeadline(ctx)
 	defer cancel()
-	return c.callLeader(ctx, "member", req, nil)
+	_, err := CallChange.Leader(ctx, c.host, req)
+	return err
 }

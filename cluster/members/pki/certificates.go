@@ -45,7 +45,7 @@ func (m *Manager) askAuthority(ctx context.Context, req authorityRequest, certs 
 		}
 		var answer authorityAnswer
 		asking, cancel := context.WithTimeout(ctx, service.CallTimeout)
-		err = m.host.Call(asking, rec.ID, rec.Address, "authority", req, &answer)
+		answer, err = callAuthority.Call(asking, m.host, rec, req)
 		cancel()
 		if err == nil {
 			ca, err = identity.FindAuthority(answer.Key, certs...)
@@ -118,7 +118,7 @@ func (m *Manager) requestCertificate(ctx context.Context, keys *identity.Keys, p
 		alone = false
 		var answer renewAnswer
 		asking, cancel := context.WithTimeout(ctx, service.CallTimeout)
-		err = m.host.Call(asking, rec.ID, rec.Address, "renew", renewRequest{pub}, &answer)
+		answer, err = callRenew.Call(asking, m.host, rec, renewRequest{pub})
 		cancel()
 		if err == nil {
 			err = judge(answer.Certificate, rec.ID, by, m.host.Now())

@@ -8,7 +8,6 @@ import (
 	"murder/cluster/peer/gossip"
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/outcome"
-	"murder/cluster/peer/transport"
 )
 
 type gossipKeyRequest struct {
@@ -30,11 +29,7 @@ func (m *Manager) GossipKeys(ctx context.Context) ([][]byte, error) {
 	if _, err := m.host.Leading(); err == nil {
 		keys = [][]byte{gossip.NewKey()} // of a cluster that has none yet
 	} else {
-		var a gossipKeyAnswer
-		l, err := m.host.LeaderLink(ctx)
-		if err == nil {
-			err = l.Call(ctx, "gossip-key", gossipKeyRequest{}, &a)
-		}
+		a, err := callGossipKey.LeaderOnce(ctx, m.host, gossipKeyRequest{})
 		if err != nil {
 			return nil, err
 		}
@@ -56,11 +51,8 @@ func (m *Manager) takeGossipKey(ctx context.Context, step string, next *x509.Cer
 	if ca != nil {
 		key, err = ca.GossipKey()
 	} else {
-		var l *transport.Link
 		var answer gossipKeyAnswer
-		if l, err = m.host.LeaderLink(ctx); err == nil {
-			err = l.Call(ctx, "gossip-key", gossipKeyRequest{identity.Fingerprint(next)}, &answer)
-		}
+		answer, err = callGossipKey.LeaderOnce(ctx, m.host, gossipKeyRequest{identity.Fingerprint(next)})
 		key = answer.Key
 	}
 	if err != nil {

@@ -10,10 +10,11 @@ import (
 	"murder/cluster/members/membership"
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/outcome"
+	"murder/cluster/service"
 	"murder/fsm"
 )
 
-const pinCall = "pin-key"
+var pinCall = service.Method[pinRequest, pinAnswer]{Name: "pin-key", Access: service.AnyMember}
 
 // pinRequest asks the leader to replace the pins in the sender's record.
 type pinRequest struct {
@@ -87,7 +88,8 @@ func (m *Manager) replaceKey(ctx context.Context, keys *identity.Keys, ca *x509.
 func (m *Manager) requestPin(ctx context.Context, v *fsm.View, req pinRequest) (answer pinAnswer, err error) {
 	rec, _ := v.Node(m.host.ID)
 	req.Index = rec.Index
-	if err := m.host.CallLeader(ctx, pinCall, req, &answer); err != nil {
+	answer, err = pinCall.Leader(ctx, m.host, req)
+	if err != nil {
 		return answer, fmt.Errorf("pinning this node's key: %w", err)
 	}
 	_, err = m.host.Barrier(ctx)

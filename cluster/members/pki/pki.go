@@ -39,6 +39,12 @@ type Manager struct {
 	saving  sync.Mutex // held by saveRoster
 }
 
+var (
+	callAuthority = service.Method[authorityRequest, authorityAnswer]{Name: "authority", Access: service.Coordinators}
+	callGossipKey = service.Method[gossipKeyRequest, gossipKeyAnswer]{Name: "gossip-key", Access: service.AnyMember}
+	callRenew     = service.Method[renewRequest, renewAnswer]{Name: "renew", Access: service.AnyMember}
+)
+
 // New registers the PKI service.
 func New(h *service.Host, n Node) *Manager {
 	m := &Manager{host: h, node: n}
@@ -46,10 +52,10 @@ func New(h *service.Host, n Node) *Manager {
 		Name: "pki",
 		Core: true,
 		Calls: []service.Call{
-			service.Handle("authority", service.Coordinators, m.authorityKey),
-			service.Handle("gossip-key", service.AnyMember, m.gossipKey),
-			service.Handle("renew", service.AnyMember, m.issueRenewal),
-			service.Handle(pinCall, service.AnyMember, m.servePin),
+			callAuthority.Handle(m.authorityKey),
+			callGossipKey.Handle(m.gossipKey),
+			callRenew.Handle(m.issueRenewal),
+			pinCall.Handle(m.servePin),
 		},
 		Findings: m.findings,
 		Run:      m.keepRoster,

@@ -21,7 +21,7 @@ func confirm(ctx context.Context, h *service.Host, match func(admin.RemovedNode)
 		if !match(n) {
 			continue
 		}
-		if err := h.CallLeader(ctx, "member", membership.Request{Do: "stopped", Node: n.ID, Admission: n.Admission}, nil); err != nil {
+		if _, err := membership.CallChange.Leader(ctx, h, membership.Request{Do: "stopped", Node: n.ID, Admission: n.Admission}); err != nil {
 			return err
 		}
 	}
@@ -59,14 +59,11 @@ func (s *Service) confirmStopped(ctx context.Context, id string) error {
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "GET", Path: admin.PathRemoved, Access: admin.AccessRead, Summary: "List the nodes that have not confirmed their removal."},
-			func(ctx context.Context, _ *http.Request, _ admin.None) ([]admin.RemovedNode, error) {
-				return s.unconfirmed(ctx)
-			}),
-		admin.JSON(admin.Route{Method: "DELETE", Path: admin.PathRemoved + "/{id}", Access: admin.AccessAdmin, Event: "confirmed as stopped",
-			Summary: "Record that a removed node has been stopped."},
-			func(ctx context.Context, r *http.Request, _ admin.None) (admin.None, error) {
-				return admin.None{}, s.confirmStopped(ctx, r.PathValue("id"))
-			}),
+		admin.ListRemoved.Handle(func(ctx context.Context, _ admin.None) ([]admin.RemovedNode, error) {
+			return s.unconfirmed(ctx)
+		}),
+		admin.ConfirmRemoved.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (admin.None, error) {
+			return admin.None{}, s.confirmStopped(ctx, r.PathValue("id"))
+		}),
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"murder/cluster/consensus/lead"
 	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
+	"murder/fsm"
 )
 
 // Detector remembers what voters have acknowledged.
@@ -37,8 +38,8 @@ func New(h *service.Host, ownRaft func() *raft.Raft) *Detector {
 	return &Detector{host: h, raft: ownRaft}
 }
 
-// Call is the name of the call that carries a Notice.
-const Call = "lost"
+// Call carries a Notice.
+var Call = service.Method[Notice, service.None]{Name: "lost", Access: service.Coordinators}
 
 const lostHint = "run murderctl node remove for it, move its data directory away, and join it again"
 
@@ -160,7 +161,7 @@ func (a *Detector) Answered(to raft.Server, floor uint64, req *raft.AppendEntrie
 func (a *Detector) tellLost(ctx context.Context, to raft.Server, req Notice) {
 	for failures := 0; a.Flagged(string(to.ID)) != "" && failures < 10; failures++ {
 		calling, cancel := context.WithTimeout(ctx, service.CallTimeout)
-		err := a.host.Call(calling, string(to.ID), string(to.Address), Call, req, nil)
+		_, err := Call.Call(calling, a.host, fsm.Node{ID: string(to.ID), Address: string(to.Address)}, req)
 		cancel()
 		if err == nil || outcome.ClassOf(err) == outcome.ClassRefused || ctx.Err() != nil {
 			return

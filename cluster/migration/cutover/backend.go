@@ -59,7 +59,7 @@ func (b BackendCheck) Run(ctx context.Context) ([]admin.Obstacle, error) {
 	server := b.Server
 	var began uint64
 	err := b.Node(func(ctx context.Context, client *admin.Client, _ func()) error {
-		page, err := client.Mailboxes(ctx, admin.MailboxQuery{Limit: 1})
+		page, err := admin.ListMailboxes.WithQuery(admin.MailboxQuery{Limit: 1}.Values()).Do(ctx, client)
 		began = page.Index
 		return err
 	})
@@ -92,7 +92,7 @@ func (b BackendCheck) Run(ctx context.Context) ([]admin.Obstacle, error) {
 			o := admin.Obstacle{Level: admin.ObstacleNote, Subject: p[1], Detail: fmt.Sprintf("on %s ctl_mboxlist -m would report %q", server, p[0]), Next: nextPush}
 			if p[0] == removes {
 				holder := "nobody"
-				m, err := client.Mailbox(ctx, p[1], true)
+				m, err := admin.GetMailbox.At(p[1]).WithFlag("consistent", true).Do(ctx, client)
 				arrived()
 				if err == nil {
 					if m.Index > began { // it has just been moved

@@ -21,7 +21,7 @@ func Blocked(found []admin.Obstacle) bool {
 
 // PlanStep asks what a change of phase would do. A cluster that lacks a coordinator takes over only from a master that is dead.
 func PlanStep(ctx context.Context, client *admin.Client, do string, req admin.MigrationRequest) (admin.MigrationAnswer, error) {
-	a, err := client.Migrate(ctx, do, req)
+	a, err := admin.MigrationStep(do).Call(ctx, client, req)
 	if err != nil || a.Applied || do != admin.MigrateTakeover || req.OldIsGone {
 		return a, err
 	}
@@ -42,7 +42,7 @@ func CheckNextStep(ctx context.Context, client *admin.Client, s admin.MigrationS
 	if next == "" {
 		return []admin.Obstacle{good("", "the migration is finished")}, nil
 	}
-	a, err := client.Migrate(ctx, next, admin.MigrationRequest{})
+	a, err := admin.MigrationStep(next).Call(ctx, client, admin.MigrationRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func CheckDifferences(d admin.MigrationDifferences) []admin.Obstacle {
 
 // MayPush refuses ctl_mboxlist -m while the map may be behind the old master's.
 func MayPush(ctx context.Context, client *admin.Client) (warning string, err error) {
-	s, err := client.Migration(ctx)
+	s, err := admin.GetMigration.Do(ctx, client)
 	switch {
 	case err != nil:
 		warning = "it is not known whether a migration is in progress: " + err.Error()

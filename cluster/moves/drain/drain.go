@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -25,9 +24,6 @@ import (
 )
 
 const (
-	previewPath = "/v1/backends/balance/preview"
-	startPath   = "/v1/backends/balance"
-
 	cacheFor  = time.Hour // as long as package plans caches a digest
 	cacheSize = 8         // a plan can have 200,000 moves
 )
@@ -61,38 +57,26 @@ type shown struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg = h, cfg
 	h.Register(service.Service{Name: "drain", Calls: []service.Call{
-		service.Handle(callPolicy, service.Coordinators, func(context.Context, identity.Member, service.None) ([]policy, error) {
+		callPolicy.Handle(func(context.Context, identity.Member, service.None) ([]policy, error) {
 			return s.localPolicy(), nil
-		}).NotToAgents(),
+		}),
 	}})
 }
+
+// The endpoints of Routes.
+var (
+	Plan = admin.Endpoint[Query, Preview]{Method: "POST", Path: "/v1/backends/balance/preview", ReadOnly: true, Access: admin.AccessAdmin, Timeout: 2 * time.Hour,
+		Summary: "Plan the moves that drain a backend, fill one, or rebalance all. On a coordinator."}
+	Apply = admin.Endpoint[Start, move.PlanStatus]{Method: "POST", Path: "/v1/backends/balance", Subject: "a plan of moves", Event: "started", Access: admin.AccessAdmin, Timeout: 10 * time.Minute,
+		Summary: "Start the plan that this node has returned for the same query within the last hour. Without moves, its `id` is 0."}
+)
 
 // Routes returns the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "POST", Path: previewPath, ReadOnly: true, Access: admin.AccessAdmin, Timeout: 2 * time.Hour,
-			Summary: "Plan the moves that drain a backend, fill one, or rebalance all. On a coordinator."},
-			func(ctx context.Context, _ *http.Request, q Query) (Preview, error) {
-				q.By = admin.CallerOf(ctx).Operator(q.By)
-				return s.preview(ctx, q)
-			}),
-		admin.JSON(admin.Route{Method: "POST", Path: startPath, Subject: "a plan of moves", Event: "started", Access: admin.AccessAdmin, Timeout: 10 * time.Minute,
-			Summary: "Start the plan that this node has returned for the same query within the last hour. Without moves, its `id` is 0."},
-			func(ctx context.Context, _ *http.Request, req Start) (move.PlanStatus, error) {
-				req.By = admin.CallerOf(ctx).Operator(req.By)
-				return s.start(ctx, req)
-			}),
+		Plan.Handle(s.preview),
+		Apply.Handle(s.start),
 	}
-}
-
-// Plan asks a node for a plan, and changes nothing.
-func Plan(ctx context.Context, client *admin.Client, q Query) (Preview, error) {
-	return admin.Call[Preview](ctx, client, "POST", previewPath, q)
-}
-
-// Apply starts a plan on the node that has made it.
-func Apply(ctx context.Context, client *admin.Client, req Start) (move.PlanStatus, error) {
-	return admin.Call[move.PlanStatus](ctx, client, "POST", startPath, req)
 }
 
 // key is equal for queries that get the same moves.

@@ -23,8 +23,9 @@ import (
 	"murder/internal/placement"
 )
 
+var callPolicy = service.Method[service.None, []policy]{Name: "drain-policy", Access: service.Coordinators, NotToAgents: true}
+
 const (
-	callPolicy = "drain-policy"
 	probeUsers = "user." + cyrussync.ProbePrefix // package move creates and deletes these to test a route
 	restFor    = 7 * 24 * time.Hour              // before a user is moved again for balance
 )
@@ -66,14 +67,11 @@ func (s *Service) newSite(ctx context.Context, q Query) (*site, error) {
 		return nil, err
 	}
 	st := &site{Planning: planning, query: q, now: s.host.Now(), policy: policy{Weights: map[mbox.Server]int{}}}
-	policies, missing, err := service.Gather[policy](ctx, s.host, callPolicy, nil)
-	if err != nil {
-		return nil, err
-	}
-	if len(policies) == 0 && len(missing) > 0 {
+	policies := service.Survey(ctx, s.host, callPolicy, nil)
+	if len(policies.Items) == 0 && len(policies.Missing) > 0 {
 		st.note("no frontend has responded, so the plan ignores imap.place and imap.place_on")
 	}
-	for _, p := range slices.Backward(policies) { // if frontends differ, the first one counts
+	for _, p := range slices.Backward(policies.Items) { // if frontends differ, the first one counts
 		st.policy.Rules, st.policy.Servers, st.policy.Drained = p.Rules, p.Servers, append(st.policy.Drained, p.Drained...)
 		maps.Copy(st.policy.Weights, p.Weights)
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
 	"murder/cluster/backends"
@@ -15,11 +15,10 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callConfirm = "hold-confirm"
-	// confirmLimit bounds the time for which an unresponsive frontend keeps a user waiting. It exceeds the grace of locate.Evict.
-	confirmLimit = 5 * time.Second
-)
+var callConfirm = service.Method[uint64, service.None]{Name: "hold-confirm", Access: service.Coordinators}
+
+// confirmLimit bounds the time for which an unresponsive frontend keeps a user waiting. It exceeds the grace of locate.Evict.
+const confirmLimit = 5 * time.Second
 
 // registerHolds adds the service that confirms holds. A hold is a step of the move in the replicated state; package locate
 // says what it means for clients. occupants lists this node's sessions.
@@ -33,7 +32,7 @@ func registerHolds(h *service.Host, occupants locate.Occupants) {
 		v := h.State()
 		return nil, locate.Evict(ctx, occupants(func(name mbox.Name) bool { return locate.Held(v, name) }))
 	}
-	h.Register(service.Service{Name: "hold", Calls: []service.Call{service.Handle(callConfirm, service.Coordinators, confirm)}})
+	h.Register(service.Service{Name: "hold", Calls: []service.Call{callConfirm.Handle(confirm)}})
 }
 
 // confirmHold returns nil when every frontend knows of the hold on root and has ended its sessions there. The hold must be in
@@ -45,22 +44,13 @@ func confirmHold(ctx context.Context, h *service.Host, root mbox.Name, source mb
 	if !locate.Held(v, root) {
 		return fmt.Errorf("%s is not held at %s", root, source)
 	}
-	var mu sync.Mutex
-	var failures []error
-	var wg sync.WaitGroup
-	for node := range v.Nodes {
-		if !backends.ServesClients(node) {
-			continue
+
+	failures := service.Parallel(service.Nodes(v, backends.ServesClients), func(node fsm.Node) error {
+		_, err := callConfirm.Call(ctx, h, node, v.Index())
+		if err == nil || node.State == fsm.NodeDraining || backends.Exited(h.Network, node) {
+			return nil
 		}
-		wg.Go(func() {
-			err := h.Call(ctx, node.ID, node.Address, callConfirm, v.Index(), nil)
-			if err != nil && node.State != fsm.NodeDraining && !backends.Exited(h.Network, node) {
-				mu.Lock()
-				defer mu.Unlock()
-				failures = append(failures, fmt.Errorf("%s did not confirm the hold (%w); repair or stop it, or run murderctl node remove %[1]s", node.ID, err))
-			}
-		})
-	}
-	wg.Wait()
-	return errors.Join(failures...)
+		return fmt.Errorf("%s did not confirm the hold (%w); repair or stop it, or run murderctl node remove %[1]s", node.ID, err)
+	})
+	return errors.Join(slices.Collect(failures)...)
 }

@@ -15,10 +15,9 @@ import (
 	"murder/cluster/service"
 )
 
-const (
-	callFile        = "debug-file"
-	onlyCoordinator = "only a coordinator can collect the files of other nodes"
-)
+var callFile = service.Method[request, admin.DebugFile]{Name: "debug-file", Access: service.Coordinators}
+
+const onlyCoordinator = "only a coordinator can collect the files of other nodes"
 
 // Config is what the service needs of its process.
 type Config struct {
@@ -41,13 +40,13 @@ type request struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg = h, cfg
 	h.Register(service.Service{Name: "debug", Calls: []service.Call{
-		service.Handle(callFile, service.Coordinators, func(ctx context.Context, _ identity.Member, req request) (admin.DebugFile, error) {
+		callFile.Handle(func(ctx context.Context, _ identity.Member, req request) (admin.DebugFile, error) {
 			return s.create(ctx, req), nil
 		}),
 	}})
 }
 
-func (s *Service) index(context.Context, *http.Request, admin.None) (admin.DebugIndex, error) {
+func (s *Service) index(context.Context, admin.None) (admin.DebugIndex, error) {
 	index := admin.DebugIndex{Nodes: []string{s.host.ID}, Files: files, Missing: map[string]string{}}
 	for n := range s.host.State().Nodes {
 		switch {
@@ -68,22 +67,17 @@ func (s *Service) fetch(ctx context.Context, r *http.Request, _ admin.None) (fil
 		return file, &admin.Error{Code: http.StatusBadRequest, Message: fmt.Sprintf("seconds must be a number from 1 to %d", admin.MaxProfileSeconds)}
 	}
 	id := r.PathValue("node")
-	node, ok := s.host.State().Node(id)
-	if !ok && id != s.host.ID {
+	if _, ok := s.host.State().Node(id); !ok && id != s.host.ID {
 		return file, outcome.Refuse("node %.80q is not a member", id)
 	}
 
-	err = s.host.Call(ctx, id, node.Address, callFile, request{r.PathValue("file"), seconds}, &file)
-	return file, err
+	return callFile.Call(ctx, s.host, s.host.Node(id), request{r.PathValue("file"), seconds})
 }
 
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "GET", Path: admin.PathDebug, Access: admin.AccessAdmin,
-			Summary: "List the nodes and files that `murderctl debug` can collect here."}, s.index),
-		admin.JSON(admin.Route{Method: "GET", Path: admin.PathDebug + "/{node}/{file}", Access: admin.AccessAdmin,
-			Summary: "Get a diagnostic file of this node or, on a coordinator, of any member.",
-			Query:   []admin.Param{{Name: "seconds", Summary: "length of the CPU profile, 1 to 20; default 1"}}}, s.fetch),
+		admin.ListDebugFiles.Handle(s.index),
+		admin.GetDebugFile.HandleRequest(s.fetch),
 	}
 }

@@ -156,7 +156,7 @@ func (s *Service) Begin(begin admin.SiteEvent) (end func(admin.SiteEvent)) {
 }
 
 // report records a change that a client makes itself. A result completes only a record that the same caller has reported.
-func (s *Service) report(ctx context.Context, _ *http.Request, a admin.Action) (admin.SiteEvent, error) {
+func (s *Service) report(ctx context.Context, a admin.Action) (admin.SiteEvent, error) {
 	if a.Subject == "" || a.Event == "" {
 		return admin.SiteEvent{}, &admin.Error{Code: http.StatusBadRequest, Message: "subject and event are required"}
 	}

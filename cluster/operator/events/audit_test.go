@@ -69,9 +69,9 @@ func TestReportCompletesOnlyItsOwnRecord(t *testing.T) {
 	s, _ := alone()
 	ctx := admin.WithCaller(t.Context(), admin.Caller{Name: "root", From: "socket"})
 	s.Begin(admin.SiteEvent{Subject: "jane", By: "root", From: "socket", Text: "was to be locked"})
-	s.report(ctx, nil, admin.Action{Subject: "jane", Event: "added"})
+	s.report(ctx, admin.Action{Subject: "jane", Event: "added"})
 	for _, r := range s.outbox.pending() {
-		s.report(ctx, nil, admin.Action{Subject: "jane", Event: "added", Started: time.Unix(0, r.At), Done: true})
+		s.report(ctx, admin.Action{Subject: "jane", Event: "added", Started: time.Unix(0, r.At), Done: true})
 	}
 	var got []string
 	for _, r := range s.outbox.pending() {

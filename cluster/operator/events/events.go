@@ -18,8 +18,9 @@ import (
 	"murder/fsm"
 )
 
+var callList = service.Method[admin.EventQuery, []admin.SiteEvent]{Name: "events", Access: service.Relayed}
+
 const (
-	callList     = "events"
 	defaultLimit = 100
 	maxLimit     = 1000
 	maxSubject   = 1024
@@ -46,7 +47,7 @@ func (s *Service) Register(h *service.Host, version, pendingFile string) {
 	h.Register(service.Service{Name: "audit", Core: true, Run: s.commitPending})
 	h.Record(admin.SiteEvent{Kind: admin.EventNode, Subject: h.ID, Text: "started, version " + version})
 	h.Register(service.Service{Name: "events", Core: true, Run: s.watchQuorum, Lead: s.watchNodes, Describe: s.describe, Calls: []service.Call{
-		service.Handle(callList, service.Relayed, func(_ context.Context, _ identity.Member, q admin.EventQuery) ([]admin.SiteEvent, error) {
+		callList.Handle(func(_ context.Context, _ identity.Member, q admin.EventQuery) ([]admin.SiteEvent, error) {
 			list := h.Recorded()
 			for _, r := range s.outbox.pending() {
 				list = append(list, eventOf(r))
@@ -71,10 +72,7 @@ func contains(subject, part string) bool {
 }
 
 func (s *Service) list(ctx context.Context, q admin.EventQuery) (list admin.EventList, err error) {
-	recorded, err := service.Survey[admin.SiteEvent](ctx, s.host, callList, q)
-	if err != nil {
-		return list, err
-	}
+	recorded := service.Survey(ctx, s.host, callList, q)
 	// After the survey, so that a record that has left its node's outbox is in the local replica.
 	if s.host.Leader() != "" {
 		current, cancel := context.WithTimeout(ctx, commitWait)
@@ -138,36 +136,25 @@ func history(v *fsm.View, q admin.EventQuery) (list []admin.SiteEvent) {
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "POST", Path: "/v1/events", Access: admin.AccessAdmin, ReadOnly: true, // the request is its own record
-			Summary: "Add a change that the client makes itself to the audit log. Send it again with `done`, and the first response's `at` as `started`."},
-			s.report),
-		admin.JSON(admin.Route{Method: "GET", Path: "/v1/events", Access: admin.AccessRead,
-			Summary: "List the latest events of mailboxes, nodes and backends, and the audit log, newest first.",
-			Query: []admin.Param{
-				{Name: "kind", Summary: "`mailbox`, `node`, `backend`, or `admin` for the audit log"},
-				{Name: "subject", Summary: "a part of the name"},
-				{Name: "by", Summary: "only what this administrator did, or `cluster`"},
-				{Name: "before", Summary: "only events before this time"},
-				{Name: "limit", Summary: "at most 1000; default 100"},
-			}},
-			func(ctx context.Context, r *http.Request, _ admin.None) (admin.EventList, error) {
-				v := r.URL.Query()
-				limit, err := strconv.Atoi(cmp.Or(v.Get("limit"), "0"))
-				q := admin.EventQuery{Kind: v.Get("kind"), Subject: v.Get("subject"), Limit: cmp.Or(limit, defaultLimit), By: v.Get("by")}
-				problem := ""
-				switch {
-				case err != nil || limit < 0 || limit > maxLimit:
-					problem = "limit must be a number from 1 to 1000"
-				case !slices.Contains([]string{"", admin.EventMailbox, admin.EventNode, admin.EventBackend, admin.EventAdmin}, q.Kind):
-					problem = "kind must be mailbox, node, backend or admin"
-				case v.Has("before") && q.Before.UnmarshalText([]byte(v.Get("before"))) != nil:
-					problem = "before must be a time in RFC 3339 format"
-				case max(len(q.Subject), len(q.By)) > maxSubject:
-					problem = "subject and by must have at most 1024 bytes"
-				default:
-					return s.list(ctx, q)
-				}
-				return admin.EventList{}, &admin.Error{Code: http.StatusBadRequest, Message: problem}
-			}),
+		admin.ReportAction.Handle(s.report),
+		admin.ListEvents.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (admin.EventList, error) {
+			v := r.URL.Query()
+			limit, err := strconv.Atoi(cmp.Or(v.Get("limit"), "0"))
+			q := admin.EventQuery{Kind: v.Get("kind"), Subject: v.Get("subject"), Limit: cmp.Or(limit, defaultLimit), By: v.Get("by")}
+			problem := ""
+			switch {
+			case err != nil || limit < 0 || limit > maxLimit:
+				problem = "limit must be a number from 1 to 1000"
+			case !slices.Contains([]string{"", admin.EventMailbox, admin.EventNode, admin.EventBackend, admin.EventAdmin}, q.Kind):
+				problem = "kind must be mailbox, node, backend or admin"
+			case v.Has("before") && q.Before.UnmarshalText([]byte(v.Get("before"))) != nil:
+				problem = "before must be a time in RFC 3339 format"
+			case max(len(q.Subject), len(q.By)) > maxSubject:
+				problem = "subject and by must have at most 1024 bytes"
+			default:
+				return s.list(ctx, q)
+			}
+			return admin.EventList{}, &admin.Error{Code: http.StatusBadRequest, Message: problem}
+		}),
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 
 	"murder/cluster/admin"
 	"murder/cluster/peer/identity"
@@ -17,10 +16,10 @@ import (
 	"murder/internal/config"
 )
 
-const (
-	callValues   = "settings-values"
-	callBlind    = "settings-blind"
-	callFindings = "settings-findings"
+var (
+	callValues   = service.Method[service.None, []value]{Name: "settings-values", Access: service.Coordinators}
+	callBlind    = service.Method[[]value, [][]byte]{Name: "settings-blind", Access: service.Coordinators}
+	callFindings = service.Method[service.None, []admin.Finding]{Name: "settings-findings", Access: service.AnyMember}
 )
 
 // value is one node's setting. It has Text or, if it is private, Blinded.
@@ -46,17 +45,17 @@ type Service struct {
 func (s *Service) Register(h *service.Host, published string, shared func() []config.Shared) {
 	s.host, s.shared, s.published, s.blinder = h, shared, published, newBlinder()
 	h.Register(service.Service{Name: "settings", Calls: []service.Call{
-		service.Handle(callValues, service.Coordinators, func(context.Context, identity.Member, service.None) ([]value, error) {
+		callValues.Handle(func(context.Context, identity.Member, service.None) ([]value, error) {
 			return s.values()
 		}),
-		service.Handle(callBlind, service.Coordinators, func(_ context.Context, _ identity.Member, private []value) ([][]byte, error) {
+		callBlind.Handle(func(_ context.Context, _ identity.Member, private []value) ([][]byte, error) {
 			own, err := s.values()
 			if err != nil {
 				return nil, err
 			}
 			return s.blinder.blindAgain(own, private)
 		}),
-		service.Handle(callFindings, service.AnyMember, func(ctx context.Context, _ identity.Member, _ service.None) ([]admin.Finding, error) {
+		callFindings.Handle(func(ctx context.Context, _ identity.Member, _ service.None) ([]admin.Finding, error) {
 			return s.compare(ctx), nil
 		}),
 	}})
@@ -89,15 +88,13 @@ func (s *Service) compareAtCoordinator(ctx context.Context) (list []admin.Findin
 
 	ctx, cancel := context.WithTimeout(ctx, 3*service.CallTimeout)
 	defer cancel()
-	if leader, err := s.host.LeaderLink(ctx); err == nil {
-		_ = leader.Call(ctx, callFindings, service.None(nil), &list) // a lost or older leader has a finding of its own
-	}
+	list, _ = callFindings.LeaderOnce(ctx, s.host, nil) // a lost or older leader has a finding of its own
 	return list
 }
 
 func (s *Service) compare(ctx context.Context) []admin.Finding {
 	nodes := slices.Collect(s.host.State().Nodes)
-	byNode := ask[[]value](ctx, s.host, nodes, callValues, service.None(nil))
+	byNode := ask(ctx, s.host, nodes, callValues, nil)
 
 	var all, private []value
 	for _, node := range slices.Sorted(maps.Keys(byNode)) {
@@ -111,28 +108,20 @@ func (s *Service) compare(ctx context.Context) []admin.Finding {
 	}
 
 	nodes = slices.DeleteFunc(nodes, func(n fsm.Node) bool { return byNode[n.ID] == nil })
-	return findings(all, pairUp(private, ask[[][]byte](ctx, s.host, nodes, callBlind, private)))
+	return findings(all, pairUp(private, ask(ctx, s.host, nodes, callBlind, private)))
 }
 
 // ask returns the responses that arrive in time, by node.
-func ask[Out, In any](ctx context.Context, h *service.Host, nodes []fsm.Node, call string, in In) map[string]Out {
+func ask[In, Out any](ctx context.Context, h *service.Host, nodes []fsm.Node, call service.Method[In, Out], in In) map[string]Out {
 	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
 	defer cancel()
 
 	responses := map[string]Out{}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, n := range nodes {
-		wg.Go(func() {
-			var out Out
-			if err := h.Call(ctx, n.ID, n.Address, call, in, &out); err == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				responses[n.ID] = out
-			}
-		})
+	for r := range call.Each(ctx, h, nodes, in) {
+		if r.Err == nil {
+			responses[r.Node.ID] = r.Out
+		}
 	}
-	wg.Wait()
 	return responses
 }
 

@@ -16,6 +16,7 @@ import (
 	"murder/cluster/peer/gossip"
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/transport"
+	"murder/cluster/service"
 	"murder/fsm"
 )
 
@@ -158,7 +159,7 @@ func (from Source) ask(ctx context.Context, self string, m *admin.NodeStatus) {
 	} else {
 		l, err := from.Links.Get(ctx, m.ID, m.Address)
 		if asked = time.Now(); err == nil {
-			err = l.Call(ctx, "status", struct{}{}, &own)
+			own, err = service.CallStatus.OnLink(ctx, l, struct{}{})
 		}
 		if err == nil && m.Role != "coordinator" {
 			own, err = fitReport(own)
@@ -167,6 +168,9 @@ func (from Source) ask(ctx context.Context, self string, m *admin.NodeStatus) {
 			m.Error = fmt.Sprintf("%.2000s", err) // the member may have chosen the text
 			if errors.Is(err, identity.ErrStranger) {
 				m.Refused = m.Error
+			}
+			if errors.Is(err, identity.ErrOtherCluster) || errors.Is(err, identity.ErrStranger) { // with the same ID, only the CA differs
+				m.ErrorCode = admin.CodeOtherCluster
 			}
 			return
 		}

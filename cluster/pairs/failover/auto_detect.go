@@ -5,8 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/backends"
 	"murder/cluster/backends/health"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/pairjob"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/internal/sleep"
@@ -25,45 +26,47 @@ const (
 
 // observe adds the evidence to an outage, and reports whether the backend has failed the leader for the whole wait. The slow
 // test runs once, during the wait. After it, the nodes' own probes would show a recovery.
-func (a *autopilot) observe(ctx context.Context, v *fsm.View, backend mbox.Server, o *outage) (due bool) {
-	if test, closed := a.closedSpool(ctx, backend); closed {
-		o.closedSince = a.host.Now().Add(-time.Since(test.ClosedSince))
-		o.replicaClosed = a.lastClosed(ctx, o.replica)
-		return test.ClosedFor() >= o.wait
+func (a *autopilot) observe(ctx context.Context, v *fsm.View, o *decide.Outage) (due bool) {
+	backend := a.Backend
+	if test, closed := a.closedSpool(ctx); closed {
+		o.ClosedSince = a.host.Now().Add(-time.Since(test.ClosedSince))
+		ofReplica, _ := a.cfg.Backends.Health.RecentSpoolTest(ctx, a.Replica) // the plan refuses one that does not respond
+		o.ReplicaClosed = a.lastClosed(ofReplica.Spool)
+		return test.ClosedFor() >= o.Wait
 	}
 
-	lag := a.monitor.Lag(backend)
-	testAfter := max(o.wait-headStart, min(o.wait, suspectAfter))
+	lag := a.Facts().Lag
+	testAfter := max(o.Wait-headStart, min(o.Wait, suspectAfter))
 	if lag == nil || a.host.Now().Sub(lag.Measured) < testAfter {
 		return false
 	}
-	o.alive = new(a.liveness(ctx, backend, true, append(ignoredAgents(v, backend), a.absentNodes(o)...)...))
-	if !a.awaitSilence(ctx, backend, o, lag.Measured) {
+	o.Alive = new(a.liveness(ctx, backend, true, append(ignoredAgents(v, backend), a.absentNodes(o)...)...))
+	if !a.awaitSilence(ctx, o, lag.Measured) {
 		return false
 	}
 
-	o.countNodes(v)
+	o.CountNodes(v)
 	for end := time.Now().Add(confirmLimit); ; {
-		o.witnesses = a.askWitnesses(ctx, backend, a.absentNodes(o))
-		_, doubt := o.confirmed()
-		if doubt == nil || o.alive.greets() || time.Now().After(end) || !sleep.For(ctx, autoEvery) {
+		o.Witnesses = a.askWitnesses(ctx, backend, a.absentNodes(o))
+		_, doubt := o.Confirmed()
+		if doubt == nil || o.Alive.Greets() || time.Now().After(end) || !sleep.For(ctx, autoEvery) {
 			break
 		}
 	}
-	onlySlow := slices.ContainsFunc(o.contacts, func(c health.Contact) bool { return c.Node == a.host.ID && c.Reached })
-	return !onlySlow && a.awaitSilence(ctx, backend, o, lag.Measured)
+	onlySlow := slices.ContainsFunc(o.Contacts, func(c health.Contact) bool { return c.Node == a.host.ID && c.Reached })
+	return !onlySlow && a.awaitSilence(ctx, o, lag.Measured)
 }
 
 // awaitSilence returns at the end of the wait that began with a backend's last response. It returns false as soon as there is
 // a later response, or the pair's setting has changed.
-func (a *autopilot) awaitSilence(ctx context.Context, backend mbox.Server, o *outage, responded time.Time) bool {
+func (a *autopilot) awaitSilence(ctx context.Context, o *decide.Outage, responded time.Time) bool {
 	for {
-		v, lag := a.host.State(), a.monitor.Lag(backend)
-		if lag == nil || lag.Measured.After(responded) || autoWait(v, backend, o.replica) != o.wait || isBeingReplaced(v, backend) {
+		v, lag := a.host.State(), a.Facts().Lag
+		if lag == nil || lag.Measured.After(responded) || decide.AutoWait(v, a.Backend, a.Replica) != o.Wait || isBeingReplaced(v, a.Backend) {
 			return false
 		}
 
-		left := responded.Add(o.wait).Sub(a.host.Now())
+		left := responded.Add(o.Wait).Sub(a.host.Now())
 		if left <= 0 {
 			return true
 		}
@@ -75,18 +78,18 @@ func (a *autopilot) awaitSilence(ctx context.Context, backend mbox.Server, o *ou
 
 // respondedWithin runs on the leader. The plan for a large backend can take longer than its restart.
 func (s *Service) respondedWithin(backend mbox.Server, period time.Duration) bool {
-	lag := s.monitor.Lag(backend)
+	lag := s.cfg.Pairs.Facts(backend).Lag
 	return lag != nil && s.host.Now().Sub(lag.Measured) < period
 }
 
 func isBeingReplaced(v *fsm.View, backend mbox.Server) bool {
-	return v.Fenced(backend) || hasRunningJob(v, backend)
+	return v.Fenced(backend) || pairjob.IsRunning(v, backend)
 }
 
 // absentNodes returns the nodes that a query should not wait for. A pair without a record needs every frontend's response.
-func (a *autopilot) absentNodes(o *outage) (absent []string) {
+func (a *autopilot) absentNodes(o *decide.Outage) (absent []string) {
 	term, err := a.host.Leading()
-	if err != nil || !o.recorded {
+	if err != nil || !o.Recorded {
 		return nil
 	}
 	for n := range a.host.State().Nodes {
@@ -100,23 +103,9 @@ func (a *autopilot) absentNodes(o *outage) (absent []string) {
 // ignoredAgents returns all agents if a backend has a record. One that only they reach serves no user, and its mail is safe.
 func ignoredAgents(v *fsm.View, backend mbox.Server) (agents []string) {
 	for n := range v.Nodes {
-		if n.Role == fsm.RoleAgent && isRecorded(v, backend) {
+		if n.Role == fsm.RoleAgent && decide.IsRecorded(v, backend) {
 			agents = append(agents, n.ID)
 		}
 	}
 	return agents
-}
-
-func (o *outage) countNodes(v *fsm.View) {
-	for n := range v.Nodes {
-		if backends.ServesClients(n) {
-			o.serving = append(o.serving, n.ID)
-		}
-		switch n.Role {
-		case fsm.RoleCoordinator:
-			o.coordinators++
-		case fsm.RoleFrontend:
-			o.frontends++
-		}
-	}
 }

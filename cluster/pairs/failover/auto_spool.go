@@ -6,6 +6,7 @@ import (
 
 	"murder/cluster/backends"
 	"murder/cluster/backends/health"
+	"murder/cluster/pairs/failover/decide"
 	"murder/internal/backendcheck"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -17,29 +18,28 @@ const usableLimit = 5 * time.Second
 
 // closedSpool returns the test that shows that a backend opens no mailbox, if there is one. Once that has been found, the
 // leader keeps testing by itself.
-func (a *autopilot) closedSpool(ctx context.Context, backend mbox.Server) (test health.SpoolTest, closed bool) {
-	if !a.cfg.Backends.Health.LastSpoolTest(backend).OpensNothing() {
+func (a *autopilot) closedSpool(ctx context.Context) (test health.SpoolTest, closed bool) {
+	if !a.cfg.Backends.Health.LastSpoolTest(a.Backend).OpensNothing() {
 		return test, false
 	}
-	test, err := a.cfg.Backends.Health.RecentSpoolTest(ctx, backend)
+	test, err := a.cfg.Backends.Health.RecentSpoolTest(ctx, a.Backend)
 	return test, err == nil && test.OpensNothing()
 }
 
-// lastClosed tests a replica, and returns when one of these tests last found a partition on which no mailbox opens.
-func (a *autopilot) lastClosed(ctx context.Context, replica mbox.Server) time.Time {
-	test, _ := a.cfg.Backends.Health.RecentSpoolTest(ctx, replica) // the plan refuses one that does not respond
-
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(test.Unopenable()) > 0 {
-		a.replicaClosed[replica] = a.host.Now()
+// lastClosed records a test of the replica, and returns when such a test last found a partition on which no mailbox opens.
+func (a *autopilot) lastClosed(spool backendcheck.Spool) time.Time {
+	if len(spool.Unopenable()) > 0 {
+		a.closed.Store(a.Replica, a.host.Now())
 	}
-	return a.replicaClosed[replica]
+
+	stored, _ := a.closed.Load(a.Replica)
+	last, _ := stored.(time.Time)
+	return last
 }
 
 // opensNothing is the last test before a server that greets is powered off without an operator. It may already be fenced.
 func (s *Service) opensNothing(ctx context.Context, backend mbox.Server) bool {
-	ctx, cancel := context.WithTimeout(ctx, decisionLife/2)
+	ctx, cancel := context.WithTimeout(ctx, decide.DecisionLife/2)
 	defer cancel()
 	c, err := s.admin.Dial(ctx, backend)
 	if err != nil {

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/pairjob"
+	"murder/cluster/pairs/pairstatus"
 	"murder/cluster/peer/outcome"
 	"murder/cluster/service/jobs"
-	"murder/internal/backend"
 	"murder/internal/fence"
 	"murder/internal/mbox"
 )
@@ -18,41 +20,9 @@ import (
 // optionalFenceLimit keeps a power switch that has died with its server from delaying a failover that does not need it.
 const optionalFenceLimit = 10 * time.Second
 
-// liveness is the strongest sign of life that any node gets from a server.
-type liveness struct {
-	server mbox.Server
-	sign   backend.Sign
-	node   string
-}
-
-func (s *Service) liveness(ctx context.Context, server mbox.Server, patient bool, except ...string) liveness {
+func (s *Service) liveness(ctx context.Context, server mbox.Server, patient bool, except ...string) decide.Liveness {
 	sign, node := s.cfg.Backends.Alive(ctx, server, patient, except...)
-	return liveness{server, sign, node}
-}
-
-func (l liveness) off() bool    { return l.sign == backend.NoSign }
-func (l liveness) greets() bool { return l.sign == backend.Greets }
-
-func (l liveness) String() string {
-	switch {
-	case l.off():
-		return fmt.Sprintf("%s does not respond to any node", l.server)
-	case l.greets():
-		return fmt.Sprintf("%s still responds to %s", l.server, l.node)
-	}
-	return fmt.Sprintf("%s still responds to %s: it accepts connections, but is slow or hung", l.server, l.node)
-}
-
-// contradictsOff returns why the operator's word that the server is off is not accepted, or "".
-func (l liveness) contradictsOff(force bool) string {
-	why := fmt.Sprintf("%s, so it is not off. Stop it first: it would keep accepting mail that users never see", l)
-	switch {
-	case l.greets():
-		return why
-	case l.off(), force:
-		return ""
-	}
-	return why + ". If it is off, and a proxy or firewall accepts those connections, add --force"
+	return decide.Liveness{Server: server, Sign: sign, Node: node}
 }
 
 func (s *Service) runFenceExec(ctx context.Context, server mbox.Server) error {
@@ -75,7 +45,7 @@ func (s *Service) powerOff(ctx context.Context, server mbox.Server) error {
 	if err := s.runFenceExec(ctx, server); err != nil {
 		return err
 	}
-	if alive := s.liveness(ctx, server, true); !alive.off() {
+	if alive := s.liveness(ctx, server, true); !alive.Off() {
 		return fmt.Errorf("failover.fence_exec succeeded, but %s", alive)
 	}
 	return ctx.Err()
@@ -83,8 +53,8 @@ func (s *Service) powerOff(ctx context.Context, server mbox.Server) error {
 
 // mayStayOn reports whether a fenced backend can be replaced while it runs. Once both places of a protected pair's record are
 // sealed, no frontend can acknowledge mail that only the backend has.
-func (s *Service) mayStayOn(ctx context.Context, p params) bool {
-	if !p.Automatic || autoFence(s.host.State(), p.Backend, p.Replica) != fenceOptional {
+func (s *Service) mayStayOn(ctx context.Context, p pairjob.Params) bool {
+	if !p.Automatic || decide.AutoFence(s.host.State(), p.Backend, p.Replica) != decide.FenceOptional {
 		return false
 	}
 	verdict, err := s.cfg.Sync.Seal(ctx, p.Backend) // it returns the stored one
@@ -101,7 +71,7 @@ func (s *Service) tryPowerOff(ctx context.Context, server mbox.Server) error {
 
 	err := s.runFenceExec(limited, server)
 	if ctx.Err() != nil {
-		return jobs.Postpone(retryDelay, ctx.Err())
+		return jobs.Postpone(pairjob.RetryDelay, ctx.Err())
 	}
 	if err != nil {
 		s.host.Log.Warn("the fence program failed; the failover continues because the pair was protected", "backend", server, "err", err)
@@ -113,7 +83,7 @@ func (s *Service) tryPowerOff(ctx context.Context, server mbox.Server) error {
 
 // testFence really powers a server off. A program has no dry run that we could rely on.
 func (s *Service) testFence(ctx context.Context, req Request) (Report, error) {
-	v, b, err := s.find(ctx, req.Backend)
+	v, server, err := s.find(ctx, req.Backend)
 	if err != nil {
 		return Report{}, err
 	}
@@ -121,27 +91,27 @@ func (s *Service) testFence(ctx context.Context, req Request) (Report, error) {
 	if len(argv) == 0 {
 		return Report{}, outcome.Refuse("failover.fence_exec is not set on %s", s.host.ID)
 	}
-	if err := checkTestFence(v, b.Name); err != nil {
+	if err := decide.CheckTestFence(v, server); err != nil {
 		return Report{}, err
 	}
 
-	r := Report{Status: statusOf(v, b.Name, nil), Plan: fmt.Sprintf("%s runs this as in a failover: %s %s\nThat really powers %[3]s off, so you must start it again.",
-		s.host.ID, strings.Join(argv, " "), b.Name)}
-	if primary := v.Pair(b.Name).Primary(); primary != "" {
+	r := Report{Status: pairstatus.Of(v, server, nil), Plan: fmt.Sprintf("%s runs this as in a failover: %s %s\nThat really powers %[3]s off, so you must start it again.",
+		s.host.ID, strings.Join(argv, " "), server)}
+	if primary := v.Pair(server).Primary(); primary != "" {
 		r.Plan += deferralWarning(v, primary, primary)
 	}
 	if !req.Apply {
 		return r, nil
 	}
-	s.host.Log.Warn("testing failover.fence_exec", "backend", b.Name, "by", req.By)
-	wasUp := !s.liveness(ctx, b.Name, false).off()
-	if err := s.powerOff(ctx, b.Name); err != nil {
+	s.host.Log.Warn("testing failover.fence_exec", "backend", server, "by", req.By)
+	wasUp := !s.liveness(ctx, server, false).Off()
+	if err := s.powerOff(ctx, server); err != nil {
 		return r, outcome.Refuse("%v", err)
 	}
-	r.Applied, r.Plan = true, fmt.Sprintf("failover.fence_exec works on %s: %s is off. Start it again, and repeat the test on the other coordinators.", s.host.ID, b.Name)
+	r.Applied, r.Plan = true, fmt.Sprintf("failover.fence_exec works on %s: %s is off. Start it again, and repeat the test on the other coordinators.", s.host.ID, server)
 	if !wasUp {
 		r.Plan = fmt.Sprintf("failover.fence_exec exited with 0 on %s, but its effect is untested: %s did not respond before it either. "+
-			"Start that server, and repeat the test.", s.host.ID, b.Name)
+			"Start that server, and repeat the test.", s.host.ID, server)
 	}
 	return r, nil
 }

@@ -3,14 +3,16 @@ package failover
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"murder/cluster/backends"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/pairjob"
 	"murder/cluster/pairs/replication"
 	"murder/cluster/peer/identity"
+	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
@@ -18,89 +20,66 @@ import (
 	"murder/internal/mbox"
 )
 
+var callReady = service.Method[mbox.Server, string]{Name: "failover-ready", Access: service.Coordinators} // a coordinator to the frontends
+
 const (
-	callReady = "failover-ready" // a coordinator to the frontends
 	// readySample is how many mailboxes of each partition a plan opens on the replica.
 	readySample = 100
 	// loginLimit is for a frontend's three logins. A call to a dead frontend fails sooner, with its link.
 	loginLimit = 3 * backend.LoginLimit
 )
 
-// readiness is whether a replica could serve users.
-type readiness struct {
-	readOnly   bool
-	noJournal  bool  // a failover must write each user's note at once; see cyrussync.Journal
-	noBarriers error // its release cannot replicate synchronously
-	// unmounted is a partition on which no sampled mailbox opens. Cyrus still lists those mailboxes.
-	unmounted string
-	opens     bool   // some mailbox on any partition
-	spool     string // see spoolFault
-	refusal   string // of a frontend's login, unless another frontend's has succeeded
-}
-
-// fault says why users could not work on the replica, or is empty.
-func (r readiness) fault(replica mbox.Server) string {
-	switch {
-	case r.unmounted != "":
-		return fmt.Sprintf("%s opens no sampled mailbox on the partition %s: mount it read-write; without its files, reconstruct would give users empty mailboxes", replica, r.unmounted)
-	case r.spool != "":
-		return r.spool
-	case r.refusal != "":
-		return fmt.Sprintf("frontends cannot use %s (%s): run murderctl backend check %[1]s", replica, r.refusal)
-	}
-	return ""
-}
-
-// examineReplica returns what a plan needs to know about the replica. A listing takes longer with each user, so the automatic
+// examineReplica adds what a plan needs to know about the replica. A listing takes longer with each user, so the automatic
 // failover of a protected pair first assumes that the replica matches the map. The job lists it in any case.
-func (s *Service) examineReplica(ctx context.Context, v *fsm.View, server, replica mbox.Server, automatic bool) (a alignment, records sorted, r readiness, err error) {
-	if record, _ := v.Protection(server); automatic && record.Status == fsm.ProtectionIn {
-		if a.point, err = replication.Verified(ctx, v, &s.admin, server, replica); err != nil {
-			return a, records, r, err
+func (s *Service) examineReplica(ctx context.Context, p *failoverPlan) (err error) {
+	replica := p.Pair.Partner
+	if record, _ := p.v.Protection(p.Backend); p.Automatic && record.Status == fsm.ProtectionIn {
+		if p.point, err = replication.Verified(ctx, p.v, &s.admin, p.Backend, replica); err != nil {
+			return err
 		}
-		records.present = recordsAt(v, server)
-		r, err = s.testReplica(ctx, replica, records.present, a)
-		if err != nil || r.opens && r.unmounted == "" {
-			return a, records, r, err
+		p.Records.Present = pairjob.RecordsAt(p.v, p.Backend)
+		p.Ready, err = s.testReplica(ctx, replica, p.Records.Present, p.aligned)
+		if err != nil || p.Ready.Opens && p.Ready.Unmounted == "" {
+			return err
 		}
 	}
 
-	if a, err = s.compare(ctx, server, replica); err != nil {
-		return a, records, r, err
+	if p.aligned, p.point, err = s.compare(ctx, p.Backend, replica); err != nil {
+		return err
 	}
-	records = sortRecords(v, server, a.has)
-	r, err = s.testReplica(ctx, replica, records.present, a)
-	return a, records, r, err
+	p.Records = decide.SortRecords(p.v, p.Backend, p.aligned.Has)
+	p.Ready, err = s.testReplica(ctx, replica, p.Records.Present, p.aligned)
+	return err
 }
 
 // testReplica tries the replica as its users would. records are those that would switch to it.
-func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records []mbox.Entry, a alignment) (r readiness, err error) {
+func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records []mbox.Entry, a decide.Alignment) (r decide.Readiness, err error) {
 	c, err := s.admin.Dial(ctx, replica)
 	if err != nil {
 		return r, err
 	}
 	defer c.Close()
-	r.noJournal = !c.HasServerNotes()
+	r.NoJournal = !c.HasServerNotes()
 	if err := c.CheckBarrierRelease(ctx); errors.Is(err, cyrusadmin.ErrNoBarriers) { // a lost connection fails below
-		r.noBarriers = err
+		r.NoBarriers = err
 	}
-	if r.readOnly, err = c.ReadOnly(ctx); err != nil || !s.host.State().Standby(replica) {
+	if r.ReadOnly, err = c.ReadOnly(ctx); err != nil || !s.host.State().Standby(replica) {
 		return r, err
 	}
-	r.refusal = s.askFrontends(ctx, replica)
-	err = r.openSamples(ctx, c, records, a)
+	r.Refusal = s.askFrontends(ctx, replica)
+	err = openSamples(ctx, c, &r, records, a)
 	if err == nil {
-		r.spool = s.spoolFault(ctx, c, replica)
+		r.Spool = s.spoolFault(ctx, c, replica)
 	}
-	if err == nil && r.spool == "" {
-		r.spool = replication.MissingFiles(ctx, s.host.Log, s.cfg.Backends.Health, c)
+	if err == nil && r.Spool == "" {
+		r.Spool = replication.MissingFiles(ctx, s.host.Log, s.cfg.Backends.Health, c)
 	}
 	return r, err
 }
 
-func (r *readiness) openSamples(ctx context.Context, c *cyrusadmin.Client, records []mbox.Entry, a alignment) error {
+func openSamples(ctx context.Context, c *cyrusadmin.Client, r *decide.Readiness, records []mbox.Entry, a decide.Alignment) error {
 	future, byPartition := map[mbox.Name]bool{}, map[string][]mbox.Name{}
-	for _, to := range a.renames {
+	for _, to := range a.Renames {
 		future[to] = true
 	}
 	for _, e := range records {
@@ -116,42 +95,26 @@ func (r *readiness) openSamples(ctx context.Context, c *cyrusadmin.Client, recor
 		// Cyrus omits what it cannot open (sync_support.c, sync_get_mailboxes).
 		switch folders, err := c.States(ctx, sample); {
 		case len(folders) > 0, cyrussync.IsRefusal(err):
-			r.opens = true
+			r.Opens = true
 		case err != nil:
 			return err
 		default:
-			r.unmounted = partition
+			r.Unmounted = partition
 		}
 	}
 	return nil
 }
 
-// askFrontends returns readiness.refusal. The first success ends it, so that a frontend on the dead host delays no failover.
+// askFrontends returns Readiness.Refusal. The first success ends it, so that a frontend on the dead host delays no failover.
 func (s *Service) askFrontends(ctx context.Context, replica mbox.Server) (refusal string) {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
-	type reply struct {
-		refusal string
-		err     error
-	}
-	nodes := slices.Collect(s.host.State().Nodes)
-	replies, asked := make(chan reply, len(nodes)), 0
-	for _, node := range nodes {
-		if backends.ServesClients(node) {
-			asked++
-			go func() {
-				var r reply
-				r.err = s.host.Call(ctx, node.ID, node.Address, callReady, replica, &r.refusal)
-				replies <- r
-			}()
-		}
-	}
-	for range asked {
-		r := <-replies
-		if r.err == nil && r.refusal == "" {
+
+	for r := range callReady.Each(ctx, s.host, service.Nodes(s.host.State(), backends.ServesClients), replica) {
+		if r.Err == nil && r.Out == "" {
 			return ""
 		}
-		refusal = max(refusal, r.refusal)
+		refusal = max(refusal, r.Out)
 	}
 	return refusal
 }

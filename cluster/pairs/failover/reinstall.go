@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"murder/cluster/admin"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/pairjob"
 	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -22,7 +24,7 @@ func failedOverTo(v *fsm.View, server, successor mbox.Server) bool {
 // CheckReplica returns why a joining server, registered or not, cannot become a backend's replica.
 func (s *Service) CheckReplica(v *fsm.View, backend, replica mbox.Server) error {
 	if !failedOverTo(v, replica, backend) {
-		return checkDeclare(v, backend, replica)
+		return decide.CheckDeclare(v, backend, replica)
 	}
 
 	if missing, _ := v.Count(replica); missing > 0 {
@@ -30,35 +32,26 @@ func (s *Service) CheckReplica(v *fsm.View, backend, replica mbox.Server) error 
 			"(docs/runbooks/failover.md#if-mailboxes-are-missing) or, if its disks are lost, give them up: murderctl backend forget %[1]s",
 			replica, admin.Count(missing, "mailbox"), backend)
 	}
-	return checkReturn(v, replica, Request{Rejoin: true})
+	return decide.CheckReturn(v, pairjob.Params{Backend: replica, Rejoin: true})
 }
 
 // SetReplica makes a joining server a backend's replica, or starts the job that does so once Cyrus runs there.
-func (s *Service) SetReplica(ctx context.Context, backend, replica mbox.Server) (err error) {
-	switch v := s.host.State(); {
-	case !failedOverTo(v, replica, backend):
-		_, err = s.setReplica(ctx, Request{Backend: string(backend), Replica: string(replica)})
-	case !s.Rejoining(v, replica), hasCheckedUsers(v, replica): // those were on the lost machine
-		_, err = s.submit(ctx, kindReturn, params{Backend: replica, Rejoin: true}, "backend join")
+func (s *Service) SetReplica(ctx context.Context, backend, replica mbox.Server) error {
+	v := s.host.State()
+	if !failedOverTo(v, replica, backend) {
+		_, err := s.setReplica(ctx, Request{Backend: string(backend), Replica: string(replica)})
+		return err
 	}
-	return err
-}
 
-func hasCheckedUsers(v *fsm.View, server mbox.Server) bool {
-	job := statusOf(v, server, latestJobs(v)).Job
-	return job != nil && job.Recovery != nil && job.Recovery.Checked > 0
+	// Users that the job has checked were on the lost machine.
+	if job := pairjob.Latest(v)[replica]; s.Rejoining(v, replica) && (job.Recovery == nil || job.Recovery.Checked == 0) {
+		return nil
+	}
+	return pairjob.Submit(ctx, s.host, s.cfg.Jobs, pairjob.KindReturn, pairjob.Params{Backend: replica, Rejoin: true}, "backend join")
 }
 
 // Rejoining reports whether a job is making a fenced server its successor's replica.
 func (s *Service) Rejoining(v *fsm.View, server mbox.Server) bool {
-	job := statusOf(v, server, latestJobs(v)).Job
-	return v.Fenced(server) && hasRunningJob(v, server) && job != nil && job.Kind == kindReturn && job.params.Rejoin
-}
-
-// stepsIfLost says what to do about a fenced server that has lost its disks, and has no missing mailboxes.
-func stepsIfLost(v *fsm.View, server mbox.Server) []admin.Step {
-	if successor := v.Pair(server).Replacement(); successor != "" && rejoinObstacle(v, successor) == nil {
-		return admin.NewReplicaSteps(server, successor)
-	}
-	return []admin.Step{admin.Run(admin.Suggest("backend remove", server))}
+	job := pairjob.Latest(v)[server]
+	return v.Fenced(server) && pairjob.IsRunning(v, server) && job != nil && job.Kind == pairjob.KindReturn && job.Params.Rejoin
 }

@@ -4,21 +4,22 @@ import (
 	"testing"
 
 	"murder/fsm"
+	"murder/test/kit/pairstate"
 )
 
 func TestTokenForTheNameOfALostServer(t *testing.T) {
 	for name, c := range map[string]struct {
-		changes changes
+		changes pairstate.Changes
 		refusal string
 	}{
-		"still active":         {active, "is itself a replica"},
-		"failing over":         {switching, "is itself a replica"},
-		"failed over":          {failedOver, ""},
-		"a mailbox is missing": {switching.then(replicaRecord("b", "")), "backend forget a"},
-		"another replica":      {failedOver.then(replicaRecord("c", "b")), "b has the replica c"},
-		"returned":             {returned, ""},
-		"rejoined":             {rejoined, ""},
+		"still active":         {pairstate.Active, "is itself a replica"},
+		"failing over":         {pairstate.Switching, "is itself a replica"},
+		"failed over":          {pairstate.FailedOver, ""},
+		"a mailbox is missing": {pairstate.Switching.Then(pairstate.ReplicaRecord("b", "")), "backend forget a"},
+		"another replica":      {pairstate.FailedOver.Then(pairstate.ReplicaRecord("c", "b")), "b has the replica c"},
+		"returned":             {pairstate.Returned, ""},
+		"rejoined":             {pairstate.Rejoined, ""},
 	} {
-		wantRefusal(t, name, new(Service).CheckReplica(c.changes.apply(t, fsm.Version6).State(), "b", "a"), c.refusal)
+		pairstate.WantRefusal(t, name, new(Service).CheckReplica(c.changes.Apply(t, fsm.Version6).State(), "b", "a"), c.refusal)
 	}
 }

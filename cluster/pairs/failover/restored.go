@@ -10,6 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"murder/cluster/consensus/lineage"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/pairjob"
 	"murder/cluster/pairs/replication"
 	"murder/fsm"
 	"murder/internal/cyrussync"
@@ -40,28 +42,23 @@ func (s *Service) RepairRestored(ctx context.Context, server mbox.Server, since 
 		return err
 	}
 
-	listed, err := s.list(ctx, server)
+	listed, _, err := pairjob.List(ctx, s.host, s.admin, server)
 	if err != nil {
 		return err
 	}
-	a, err := s.alignSince(ctx, v, server, server, listed.internalNames(v), since)
+	a, err := s.confirm(ctx, server, decide.Align(v, server, listed, since))
 	if err != nil {
 		return err
 	}
-	if len(a.aside)+len(a.renames) > 0 {
-		c, err := s.admin.Dial(ctx, server)
-		if err != nil {
+	if len(a.Aside)+len(a.Renames) > 0 {
+		if err := s.align(ctx, server, a); err != nil {
 			return err
 		}
-		defer c.Close()
-		if err := s.align(ctx, c, a); err != nil {
-			return err
-		}
-		if listed, err = s.list(ctx, server); err != nil {
+		if listed, _, err = pairjob.List(ctx, s.host, s.admin, server); err != nil {
 			return err
 		}
 	}
-	return s.repairFolders(ctx, v, server, listed.internalNames(v), since)
+	return s.repairFolders(ctx, v, server, listed, since)
 }
 
 // repairFolders fails if most folders do, as when the spool is not mounted. A few corrupt ones must not keep all users out.

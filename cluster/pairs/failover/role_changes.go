@@ -6,19 +6,16 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/pairs/pairjob"
 	"murder/fsm"
 )
 
 // RoleChanges returns the failovers and returns that the job table still has.
 func (s *Service) RoleChanges() (list []admin.RoleChange) {
 	v := s.host.State()
-	for j := range v.Jobs {
+	for j, p := range pairjob.All(v) {
 		it, ok := v.JobItem(fsm.ItemID{Job: j.ID})
-		if !ok || j.Kind != kindFailover && j.Kind != kindReturn || j.State == fsm.JobDraft {
-			continue
-		}
-		var p params
-		if err := json.Unmarshal([]byte(j.Params), &p); err != nil {
+		if !ok {
 			continue
 		}
 
@@ -27,7 +24,7 @@ func (s *Service) RoleChanges() (list []admin.RoleChange) {
 		if it.State != fsm.ItemDone {
 			change.Error = it.Error
 		}
-		if j.Kind == kindFailover {
+		if j.Kind == pairjob.KindFailover {
 			change.Replica = string(p.Replica)
 		} else {
 			change.Result = describeRecovered(it)
@@ -38,7 +35,7 @@ func (s *Service) RoleChanges() (list []admin.RoleChange) {
 }
 
 func describeRecovered(it fsm.JobItem) string {
-	var c checkpoint
+	var c pairjob.Checkpoint
 	err := json.Unmarshal([]byte(it.Data), &c)
 	if err != nil || c.Users == 0 {
 		return ""

@@ -6,21 +6,43 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/recovery"
 	"murder/cluster/pairs/relay"
 	"murder/cluster/service"
 )
 
-// The paths of Routes. PathReplicas takes GET, and all take POST.
-const (
-	PathReplicas      = "/v1/backends/replicas"
-	PathRemoveReplica = "/v1/backends/replicas/remove"
-	PathFailOver      = "/v1/backends/fail-over"
-	PathReturn        = "/v1/backends/return"
-	PathAuto          = "/v1/backends/replicas/auto"
-	PathSync          = "/v1/backends/replicas/sync"
-	PathDismiss       = "/v1/backends/replicas/dismiss"
-	PathTestFence     = "/v1/backends/test-fence"
+// The endpoints of Routes.
+var (
+	ListPairs = admin.Endpoint[admin.None, []pairstatus.Status]{Method: "GET", Path: "/v1/backends/replicas", Access: admin.AccessRead,
+		Summary: "List replicas with their lag, and backends that have failed over."}
+	SetReplica = change(Change{Path: "/v1/backends/replicas", Event: "given a replica", Immediate: true,
+		Summary: "Declare a backend's replica."})
+	RemoveReplica = change(Change{Path: "/v1/backends/replicas/remove", Event: "separated from its replica",
+		Summary: "Plan or apply the removal of a replica's declaration."})
+	FailOver = change(Change{Path: "/v1/backends/fail-over", Event: "ordered to fail over",
+		Summary: "Plan or start the failover of a backend to its replica."})
+	Return = change(Change{Path: "/v1/backends/return", Event: "ordered to return its mail",
+		Summary: "Plan or start the recovery of mail from a backend that has failed over."})
+	SetAuto = change(Change{Path: "/v1/backends/replicas/auto", Event: "given a rule for automatic failover", Immediate: true,
+		Summary: "Turn automatic failover on or off for a backend."})
+	SetSync = change(Change{Path: "/v1/backends/replicas/sync", Event: "given a mode of replication", Immediate: true,
+		Summary: "Set whether mail is acknowledged only once the replica has it."})
+	Dismiss = change(Change{Path: "/v1/backends/replicas/dismiss", Event: "cleared of its report of lost mail",
+		Summary: "Plan or apply the dismissal of mail that a failover may have lost."})
+	TestFence = change(Change{Path: "/v1/backends/test-fence", Event: "powered off as a test",
+		Summary: "Plan or run failover.fence_exec for a server without users."})
 )
+
+// Change is an endpoint that changes a pair.
+type Change = admin.Endpoint[Request, Report]
+
+func change(e Change) Change {
+	e.Method, e.Access, e.Timeout = http.MethodPost, admin.AccessAdmin, 5*time.Minute
+	e.Summary += " On a coordinator."
+	return e
+}
 
 // Request names a backend, and has the options of one operation.
 type Request struct {
@@ -44,15 +66,12 @@ type Request struct {
 	Apply       bool   `json:"apply,omitempty"` // otherwise only the plan is returned; a declaration needs none
 	By          string `json:"by,omitempty"`
 
-	automatic     bool
-	spoolClosed   bool      // the reason of an automatic failover
-	fenceOptional bool      // see autoSetting
-	alive         *liveness // the test of the backend, if the leader has run it
+	outage *decide.Outage // the reason of an automatic failover
 }
 
 // Report is the plan of a request. Once it is applied, Status.Job is the job that was started.
 type Report struct {
-	Status
+	pairstatus.Status
 	// What a failover switches.
 	Users     int    `json:"users"`
 	Mailboxes int    `json:"mailboxes"`
@@ -60,40 +79,27 @@ type Report struct {
 	Blocked   string `json:"blocked,omitempty"` // why the plan cannot be applied
 	Applied   bool   `json:"applied"`
 	// Kept is, in the plan of a return, the first 100 users whose data the last return has left.
-	Kept []Kept `json:"kept,omitempty"`
+	Kept []recovery.Kept `json:"kept,omitempty"`
 	// Lines are the Cyrus configuration of a replica that has been declared, and of its backend.
 	Lines *relay.Lines `json:"lines,omitempty"`
 }
 
 // Routes returns the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
-	events := map[string]string{PathReplicas: "given a replica", PathRemoveReplica: "separated from its replica",
-		PathFailOver: "ordered to fail over", PathReturn: "ordered to return its mail",
-		PathAuto: "given a rule for automatic failover", PathSync: "given a mode of replication", PathTestFence: "powered off as a test",
-		PathDismiss: "cleared of its report of lost mail"}
-	post := func(path, summary string, do func(context.Context, Request) (Report, error)) admin.Route {
-		return admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin, Timeout: 5 * time.Minute, Summary: summary + " On a coordinator.", Event: events[path],
-			Immediate: path == PathReplicas || path == PathAuto || path == PathSync},
-			func(ctx context.Context, _ *http.Request, req Request) (Report, error) {
-				req.By = admin.CallerOf(ctx).Operator(req.By)
-				return do(ctx, req)
-			})
-	}
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "GET", Path: PathReplicas, Access: admin.AccessRead, Summary: "List replicas with their lag, and backends that have failed over."},
-			func(ctx context.Context, _ *http.Request, _ admin.None) ([]Status, error) {
-				if !s.host.Member() {
-					return nil, service.ErrNotMember
-				}
-				return s.fromLeader(ctx), nil
-			}),
-		post(PathReplicas, "Declare a backend's replica.", s.setReplica),
-		post(PathRemoveReplica, "Plan or apply the removal of a replica's declaration.", s.removeReplica),
-		post(PathFailOver, "Plan or start the failover of a backend to its replica.", s.planFailover),
-		post(PathReturn, "Plan or start the recovery of mail from a backend that has failed over.", s.planReturn),
-		post(PathAuto, "Turn automatic failover on or off for a backend.", s.setAuto),
-		post(PathSync, "Set whether mail is acknowledged only once the replica has it.", s.setSync),
-		post(PathDismiss, "Plan or apply the dismissal of mail that a failover may have lost.", s.dismiss),
-		post(PathTestFence, "Plan or run failover.fence_exec for a server without users.", s.testFence),
+		ListPairs.Handle(func(ctx context.Context, _ admin.None) ([]pairstatus.Status, error) {
+			if !s.host.Member() {
+				return nil, service.ErrNotMember
+			}
+			return s.cfg.Status.FromLeader(ctx), nil
+		}),
+		SetReplica.Handle(s.setReplica),
+		RemoveReplica.Handle(s.removeReplica),
+		FailOver.Handle(s.planFailover),
+		Return.Handle(s.planReturn),
+		SetAuto.Handle(s.setAuto),
+		SetSync.Handle(s.setSync),
+		Dismiss.Handle(s.dismiss),
+		TestFence.Handle(s.testFence),
 	}
 }

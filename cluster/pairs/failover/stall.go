@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"murder/cluster/backends"
 	"murder/cluster/pairs/relay"
@@ -19,29 +18,19 @@ import (
 func (s *Service) stalledBy(ctx context.Context, server mbox.Server) string {
 	ctx, cancel := context.WithTimeout(ctx, 2*service.CallTimeout)
 	defer cancel()
-	var names []string
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for n := range s.host.State().Nodes {
-		if n.Role != fsm.RoleCoordinator {
-			continue
+	coordinators := service.Nodes(s.host.State(), func(n fsm.Node) bool { return n.Role == fsm.RoleCoordinator })
+	stalled := service.Parallel(coordinators, func(n fsm.Node) string {
+		if s.cfg.Status.Ping(ctx, n) == nil || backends.Exited(s.host.Network, n) {
+			return ""
 		}
-		wg.Go(func() {
-			err := s.host.Call(ctx, n.ID, n.Address, callStatus, nil, nil)
-			if err != nil && !backends.Exited(s.host.Network, n) {
-				mu.Lock()
-				defer mu.Unlock()
-				names = append(names, n.ID)
-			}
-		})
-	}
+		return n.ID
+	})
 
 	viaAgent := func(o relay.Observation) bool { return o.Agent != "" }
 	if viaAgent(relay.Observe(ctx, s.host, server, viaAgent)) {
 		return ""
 	}
-	wg.Wait()
-	slices.Sort(names)
+	names := slices.DeleteFunc(slices.Sorted(stalled), func(id string) bool { return id == "" })
 	return strings.Join(names, ", ")
 }
 
@@ -51,8 +40,8 @@ func stallAdvice(coordinators string, server mbox.Server, each string) string {
 		"Start that coordinator, or remove its address from the name in mupdate_server", coordinators, server, each)
 }
 
-// stalledReturn returns why a return would disturb the users of the successor, or "". Cyrus waits with mailboxes.db locked.
-func (s *Service) stalledReturn(ctx context.Context, successor mbox.Server) string {
+// StalledReturn returns why a return would disturb the users of the successor, or "". Cyrus waits with mailboxes.db locked.
+func (s *Service) StalledReturn(ctx context.Context, successor mbox.Server) string {
 	if coordinators := s.stalledBy(ctx, successor); coordinators != "" {
 		return stallAdvice(coordinators, successor, "user, which blocks all its logins and deliveries")
 	}

@@ -5,13 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/pairjob"
+	"murder/cluster/pairs/pairstatus"
 	"murder/cluster/pairs/relay"
-	"murder/cluster/pairs/replication"
 	"murder/cluster/pairs/syncrep"
 	"murder/cluster/peer/outcome"
 	"murder/fsm"
@@ -39,18 +40,18 @@ func (s *Service) setSync(ctx context.Context, req Request) (Report, error) {
 		}
 	}
 
-	plan := describeMode(backend, mode) + unprotectedWarning(s.leaderStatus(ctx, backend), mode)
+	plan := describeMode(backend, mode) + unprotectedWarning(s.cfg.Status.OfLeader(ctx, backend), mode)
 	servers := []mbox.Server{backend}
 	if replica := v.Pair(backend).Replica(); replica != "" { // it may take over meanwhile
 		servers = append(servers, replica)
 	}
 	for _, server := range servers {
-		if err := s.update(ctx, server, func(b *fsm.Backend) { b.Sync = mode }); err != nil {
+		if err := pairjob.Update(ctx, s.host, server, func(b *fsm.Backend) { b.Sync = mode }); err != nil {
 			return Report{}, err
 		}
 	}
 	s.host.Log.Warn("synchronous replication set", "backend", backend, "mode", req.Sync, "by", req.By)
-	return Report{Status: statusOf(s.host.State(), backend, nil), Applied: true, Plan: plan}, nil
+	return Report{Status: pairstatus.Of(s.host.State(), backend, nil), Applied: true, Plan: plan}, nil
 }
 
 // syncOwner returns the server whose record has the mode for a server's users.
@@ -113,8 +114,8 @@ func (s *Service) checkSyncReplica(ctx context.Context, v *fsm.View, backend, re
 }
 
 // releaseWarning blocks no failover: on an old replica, users can at least read their mail.
-func releaseWarning(mode fsm.SyncMode, ready readiness) string {
-	if mode == fsm.SyncOff || ready.noBarriers == nil {
+func releaseWarning(mode fsm.SyncMode, ready decide.Readiness) string {
+	if mode == fsm.SyncOff || ready.NoBarriers == nil {
 		return ""
 	}
 
@@ -122,7 +123,7 @@ func releaseWarning(mode fsm.SyncMode, ready readiness) string {
 	if mode == fsm.SyncRequire {
 		effect = "require defers all its mail"
 	}
-	return fmt.Sprintf("\nWARNING: %v. Until you upgrade it, %s, even with a new replica.", ready.noBarriers, effect)
+	return fmt.Sprintf("\nWARNING: %v. Until you upgrade it, %s, even with a new replica.", ready.NoBarriers, effect)
 }
 
 func describeMode(backend mbox.Server, mode fsm.SyncMode) string {
@@ -137,7 +138,7 @@ func describeMode(backend mbox.Server, mode fsm.SyncMode) string {
 }
 
 // unprotectedWarning says why a mode that is being set does not protect the backend yet, or is empty.
-func unprotectedWarning(before Status, mode fsm.SyncMode) string {
+func unprotectedWarning(before pairstatus.Status, mode fsm.SyncMode) string {
 	reason := cmp.Or(before.RedundancyReason, before.UnprotectedReason)
 	switch {
 	case mode == fsm.SyncOff || reason == "":
@@ -156,86 +157,4 @@ func deferralWarning(v *fsm.View, backend, survivor mbox.Server) string {
 	}
 	return fmt.Sprintf("\nWARNING: synchronous replication is required, so %s defers all mail while it has no working replica. To accept mail meanwhile: %s",
 		survivor, syncrep.RelaxCommand(survivor))
-}
-
-// judgeProtection adds whether acknowledged mail is on both servers. It follows judge, and barrier is from syncrep.Service.Check.
-func (s *Status) judgeProtection(barrier error) {
-	const comparing = "its mailboxes are still being compared with the replica's"
-	s.syncFails = barrier != nil && !errors.Is(barrier, syncrep.ErrUntested)
-	switch {
-	case s.Redundancy == replication.RedundancyLost:
-		s.UnprotectedReason = s.RedundancyReason
-	case s.syncFails, barrier != nil && s.Protection == nil:
-		s.UnprotectedReason = barrier.Error()
-	case s.Protection == nil && (s.Redundancy != replication.RedundancyOK || !s.Lag.Complete):
-		s.UnprotectedReason = comparing
-	case s.Protection != nil && s.Protection.Delay != "":
-		s.UnprotectedReason = s.Protection.Delay
-	case s.Protection != nil && s.Protection.Status == "out":
-		s.UnprotectedReason = s.Protection.Cause
-	case s.Protection != nil && s.Protection.Status != "in":
-		s.UnprotectedReason = comparing
-	case s.Lag != nil && s.Lag.BackendError != "":
-		s.UnprotectedReason = "it does not respond"
-	case s.Lag != nil && s.Lag.Unchecked != "":
-		s.UnprotectedReason = s.Lag.Unchecked
-	default:
-		s.Protected = true
-	}
-	s.Deferring = s.syncFails && s.Sync == fsm.SyncRequire
-}
-
-// DescribeSync is the mode and the protection for people, or "" if replication is not synchronous. After a failure it is the
-// verdict on the acknowledged mail.
-func (s Status) DescribeSync() string {
-	switch verdict := s.Acknowledged; {
-	case verdict != nil && verdict.Safe && s.Missing > 0: // a finding names the mailboxes that users cannot reach
-		return ""
-	case verdict != nil && verdict.Dismissed:
-		return "the report of lost mail was dismissed"
-	case verdict != nil:
-		return verdict.Summary()
-	case s.Sync == fsm.SyncOff:
-		return ""
-	case s.Protected:
-		return fmt.Sprintf("protected (%s)", s.Sync)
-	case s.Deferring:
-		return fmt.Sprintf("deferring mail (%s)", s.Sync)
-	}
-	return fmt.Sprintf("not protected (%s)", s.Sync)
-}
-
-// syncFindings omits what other findings say: that a backend is down, or that its mail has no second copy.
-func (s Status) syncFindings(v *fsm.View) []admin.Finding {
-	down := s.Lag != nil && s.Lag.BackendError != ""
-	delayed := s.Protection != nil && s.Protection.Delay != "" && s.Sync != fsm.SyncOff
-	if !s.syncFails && delayed && !down && !s.LacksReplica() {
-		return []admin.Finding{{Level: admin.LevelProblem, Kind: "sync", Subject: s.Backend, Since: s.Protection.Since,
-			Detail: fmt.Sprintf("%s is not protected: %s", s.Backend, s.Protection.Delay),
-			Impact: fmt.Sprintf("A lost disk on %s can lose acknowledged mail, and it does not fail over automatically.", s.Backend),
-			Diagnosis: admin.Diagnose("unprotected", s.Backend+" is not protected",
-				admin.Do("remove that cause, and the pair recovers by itself").
-					See("docs/guides/replicas.md#if-the-replica-is-running"))}}
-	}
-	if !s.syncFails || down && !s.LacksReplica() || s.LacksReplica() && !s.Deferring {
-		return nil
-	}
-
-	f := syncrep.Finding(mbox.Server(s.Backend), s.Sync, s.UnprotectedReason)
-	if s.Lag != nil && (s.Lag.ReplicaError != "" || s.Lag.RelayError != "") {
-		f.PartOf = s.Replica
-	}
-	if s.Replica == "" && !s.Deferring {
-		steps := admin.NewReplicaSteps("NAME", s.Backend)
-		for b := range v.RegisteredBackends { // an empty successor has no finding about its redundancy
-			if string(v.Pair(b.Name).Replacement()) == s.Backend {
-				rejoin := admin.Run(admin.Suggest("backend return", b.Name, "--rejoin"))
-				steps = slices.Insert(admin.When(admin.IfLost, stepsIfLost(v, b.Name)), 0, rejoin)
-				break
-			}
-		}
-		waive := admin.Run(admin.Suggest("backend replica sync", s.Backend) + " off").When(admin.IfNeedsNoReplica)
-		f.Advise(append(steps, waive)...)
-	}
-	return []admin.Finding{f}
 }

@@ -10,6 +10,8 @@ import (
 
 	"murder/cluster/backends"
 	"murder/cluster/consensus/lineage"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/pairjob"
 	"murder/cluster/pairs/replication"
 	"murder/cluster/service/jobs"
 	"murder/fsm"
@@ -21,42 +23,11 @@ import (
 const (
 	// takeoverWorkers is how many users are prepared at a time. Each folder is a synchronous write on the replica.
 	takeoverWorkers = 8
-	// A log entry is closed at the next user after switchBytes of names, and within a user after four times that.
-	switchBytes = 32 << 10
 	// switchFolders is after how many prepared folders their users are switched, unless one of them is waiting.
 	switchFolders = 100
 
 	writeProbe mbox.Name = cyrussync.ProbePrefix + "write"
 )
-
-// sorted are a backend's records by what its replica has.
-type sorted struct {
-	present, lacking []mbox.Entry
-	// dropped are records that would only do harm: those of probes, and of lacking mailboxes that are deleted or created on first use.
-	dropped []mbox.Entry
-}
-
-func sortRecords(v *fsm.View, server mbox.Server, has map[mbox.Name]bool) (s sorted) {
-	for _, e := range recordsAt(v, server) {
-		top, automatic := cyrussync.IsAutomatic(e.Name)
-		switch {
-		case cyrussync.IsProbe(e.Name):
-			s.dropped = append(s.dropped, e)
-		case has[e.Name]:
-			s.present = append(s.present, e)
-		// While the map has a user's #sieve elsewhere, the replica cannot create one, and refuses the ManageSieve login.
-		case v.InDeletedTree(e.Name), automatic && !has[top] && has[fsm.MoveRoot(e.Name)]:
-			s.dropped = append(s.dropped, e)
-		default:
-			s.lacking = append(s.lacking, e)
-		}
-	}
-	return s
-}
-
-func failoverOf(v *fsm.View, backend mbox.Server) cyrussync.Failover {
-	return cyrussync.Failover{Backend: backend, At: recordOf(v, backend).FencedAt}
-}
 
 // checkWritable passes a replica that does not respond, because the job waits for it later.
 func (s *Service) checkWritable(ctx context.Context, replica mbox.Server) error {
@@ -72,60 +43,45 @@ func (s *Service) checkWritable(ctx context.Context, replica mbox.Server) error 
 	return nil
 }
 
-// compare lists the replica and compares it with the map.
-func (s *Service) compare(ctx context.Context, backend, replica mbox.Server) (alignment, error) {
-	listed, err := s.list(ctx, replica)
-	if err != nil {
-		return alignment{}, err
-	}
-	return s.planAlignment(ctx, s.host.State(), backend, replica, listed)
-}
-
 // prepare brings the replica's names up to date. No user may be there yet. It returns those names if it has changed none, and
 // otherwise nil.
-func (s *Service) prepare(ctx context.Context, p params) (has map[mbox.Name]bool, _ error) {
-	a, err := s.compare(ctx, p.Backend, p.Replica)
+func (s *Service) prepare(ctx context.Context, p pairjob.Params) (has map[mbox.Name]bool, _ error) {
+	a, _, err := s.compare(ctx, p.Backend, p.Replica)
 	if err != nil {
 		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 	}
-	if len(a.aside)+len(a.renames) == 0 {
-		return a.has, nil
+	if len(a.Aside)+len(a.Renames) == 0 {
+		return a.Has, nil
 	}
-
-	c, err := s.admin.Dial(ctx, p.Replica)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	return nil, s.align(ctx, c, a)
+	return nil, s.align(ctx, p.Replica, a)
 }
 
 // switchRecords gives the replica the mailboxes that it has, and returns how many it has got and how many it lacks. It lists
 // them if has is nil.
-func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params, has map[mbox.Name]bool) (switched, missing int, err error) {
+func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p pairjob.Params, has map[mbox.Name]bool) (switched, missing int, err error) {
 	if has == nil {
-		listed, err := s.list(ctx, p.Replica)
+		listed, _, err := pairjob.List(ctx, s.host, s.admin, p.Replica)
 		if err != nil {
 			return 0, 0, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 		}
-		has, _ = nameSets(listed.internalNames(s.host.State()))
+		has = decide.Aligned(listed).Has
 	}
 	if err := t.Continue(); err != nil {
 		return 0, 0, err
 	}
 
 	v := s.host.State()
-	records := sortRecords(v, p.Backend, has)
-	if err := s.write(ctx, mbox.Remove, records.dropped); err != nil {
+	records := decide.SortRecords(v, p.Backend, has)
+	if err := pairjob.Write(ctx, s.host, mbox.Remove, records.Dropped); err != nil {
 		return 0, 0, err
 	}
-	unusable, err := s.takeOver(ctx, v, p, records.present)
+	unusable, err := s.takeOver(ctx, v, p, records.Present)
 	if err != nil {
 		return 0, 0, err
 	}
 
 	// A deleted folder is never missing. Its inbox may be on another backend by now, and no return could then copy it.
-	lacking, deleted := records.lacking, []mbox.Entry(nil)
+	lacking, deleted := records.Lacking, []mbox.Entry(nil)
 	for _, e := range unusable {
 		if v.InDeletedTree(e.Name) {
 			deleted = append(deleted, e)
@@ -133,21 +89,21 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params, has
 			lacking = append(lacking, e)
 		}
 	}
-	if err := s.write(ctx, mbox.Remove, deleted); err != nil {
+	if err := pairjob.Write(ctx, s.host, mbox.Remove, deleted); err != nil {
 		return 0, 0, err
 	}
 	// The mark raises the alert for missing mailboxes, and lets murderctl backend forget remove them.
-	if err := s.write(ctx, mbox.MarkMissing, lacking); err != nil {
+	if err := pairjob.Write(ctx, s.host, mbox.MarkMissing, lacking); err != nil {
 		return 0, 0, err
 	}
-	if err := s.promote(ctx, p.Replica); err != nil {
+	if err := pairjob.Promote(ctx, s.host, p.Replica); err != nil {
 		return 0, 0, err
 	}
-	return len(records.present) - len(unusable), len(lacking), s.inheritLeftovers(ctx, p.Backend, p.Replica, has)
+	return len(records.Present) - len(unusable), len(lacking), s.inheritLeftovers(ctx, p.Backend, p.Replica, has)
 }
 
 // takeOver prepares each user's folders on the replica, and then points their records there. It returns those that Cyrus refuses.
-func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records []mbox.Entry) (unusable []mbox.Entry, err error) {
+func (s *Service) takeOver(ctx context.Context, v *fsm.View, p pairjob.Params, records []mbox.Entry) (unusable []mbox.Entry, err error) {
 	queue := newUserQueue(records)
 	s.queues.Store(p.Backend, queue)
 	defer s.queues.CompareAndDelete(p.Backend, queue)
@@ -186,13 +142,13 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 				unusable = append(unusable, bad...)
 				mu.Unlock()
 				if ready = append(ready, good...); len(ready) >= switchFolders || queue.awaited(ready) {
-					if err := s.repoint(ctx, p.Backend, p.Replica, ready); err != nil {
+					if err := pairjob.Repoint(ctx, s.host, p.Backend, p.Replica, ready); err != nil {
 						return err
 					}
 					ready = nil
 				}
 			}
-			return s.repoint(ctx, p.Backend, p.Replica, ready)
+			return pairjob.Repoint(ctx, s.host, p.Backend, p.Replica, ready)
 		})
 	}
 	err = group.Wait()
@@ -202,14 +158,14 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 	return unusable, err
 }
 
-func (s *Service) beginTakeover(ctx context.Context, v *fsm.View, p params) (t cyrussync.Takeover, err error) {
+func (s *Service) beginTakeover(ctx context.Context, v *fsm.View, p pairjob.Params) (t cyrussync.Takeover, err error) {
 	c, err := s.admin.Dial(ctx, p.Replica)
 	if err != nil {
 		return t, err
 	}
 	defer c.Close()
 
-	t.Failover, t.ToJournal = failoverOf(v, p.Backend), c.HasServerNotes()
+	t.Failover, t.ToJournal = pairjob.FailoverOf(v, p.Backend), c.HasServerNotes()
 	t.Earlier, err = t.ReadJournal(ctx, c)
 	return t, err
 }
@@ -284,22 +240,4 @@ func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, h l
 		}
 	}
 	return err
-}
-
-// repoint changes the location of records, which are grouped by user. A user's folders change together.
-func (s *Service) repoint(ctx context.Context, from, to mbox.Server, records []mbox.Entry) error {
-	for len(records) > 0 {
-		c, size := fsm.FailOver{From: from, To: to}, 0
-		for i, e := range records {
-			if size > 4*switchBytes || size > switchBytes && fsm.MoveRoot(e.Name) != fsm.MoveRoot(records[i-1].Name) {
-				break
-			}
-			c.Names, size = append(c.Names, e.Name), size+len(e.Name)
-		}
-		if err := s.host.Propose(ctx, c); err != nil {
-			return err
-		}
-		records = records[len(c.Names):]
-	}
-	return nil
 }

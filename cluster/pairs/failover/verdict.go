@@ -9,6 +9,10 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/pairjob"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/pairs/syncrep"
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/outcome"
@@ -19,29 +23,8 @@ import (
 
 // This file connects failovers with the record of whether a synchronous pair is protected (package syncrep).
 
-// Inspect implements syncrep.Pairs.
-func (s *Service) Inspect(backend, replica mbox.Server) syncrep.Inspector {
-	return s.monitor.Inspect(backend, replica)
-}
-
-// Unresponsive implements syncrep.Pairs.
-func (s *Service) Unresponsive(backend mbox.Server) bool {
-	lag := s.monitor.Lag(backend)
-	return lag != nil && lag.BackendError != ""
-}
-
-// FailsOverAutomatically implements syncrep.Pairs.
-func (s *Service) FailsOverAutomatically(backend mbox.Server) bool {
-	v := s.host.State()
-	partner := v.Pair(backend).Replica()
-	if partner == "" {
-		partner = backends.Unreplicated(v)[backend]
-	}
-	return partner != "" && autoWait(v, backend, partner) > 0
-}
-
 // objectionOf returns why a verdict, which may be nil, forbids an automatic failover.
-func objectionOf(verdict *syncrep.Verdict) error {
+func objectionOf(verdict *supervisor.Verdict) error {
 	if verdict == nil || verdict.Safe {
 		return nil
 	}
@@ -50,25 +33,25 @@ func objectionOf(verdict *syncrep.Verdict) error {
 }
 
 // seal follows the fence. An automatic failover ends here unless the replica has all acknowledged mail.
-func (s *Service) seal(ctx context.Context, t *jobs.Task, p params) error {
+func (s *Service) seal(ctx context.Context, t *jobs.Task, p pairjob.Params) error {
 	verdict, err := s.cfg.Sync.Seal(ctx, p.Backend)
 	if err != nil {
-		return jobs.Postpone(retryDelay, err)
+		return jobs.Postpone(pairjob.RetryDelay, err)
 	}
 
 	why := objectionOf(verdict)
 	switch {
 	case why == nil || !p.Automatic:
 		return nil
-	case verdict.Unknown && s.host.Now().Sub(time.Unix(t.Job.Created, 0)) < decisionLife: // a node may only be slow
-		return jobs.Postpone(retryDelay, why)
+	case verdict.Unknown && s.host.Now().Sub(time.Unix(t.Job.Created, 0)) < decide.DecisionLife: // a node may only be slow
+		return jobs.Postpone(pairjob.RetryDelay, why)
 	}
 	s.host.Log.Warn("automatic failover canceled", "backend", p.Backend, "err", why)
 	return s.giveUp(ctx, p, jobs.Aborted(why.Error()))
 }
 
 // describeVerdict is the part of a plan about a pair with a record. unreachable counts the mailboxes that will not switch.
-func describeVerdict(backend string, verdict syncrep.Verdict, unreachable int) string {
+func describeVerdict(backend string, verdict supervisor.Verdict, unreachable int) string {
 	switch {
 	case verdict.Safe && unreachable > 0:
 		return "The pair was protected, but users will not reach the mailboxes that are named below."
@@ -93,7 +76,7 @@ func (s *Service) dismiss(ctx context.Context, req Request) (Report, error) {
 		return Report{}, outcome.Refuse("there is nothing to dismiss: murderctl doctor reports no lost mail for %s", name)
 	}
 
-	r := Report{Status: Status{Backend: string(name)}, Applied: req.Apply}
+	r := Report{Status: pairstatus.Status{Backend: string(name)}, Applied: req.Apply}
 	for _, verdict := range losses {
 		r.Plan += verdict.Summary() + ".\n"
 	}
@@ -106,11 +89,11 @@ func (s *Service) dismiss(ctx context.Context, req Request) (Report, error) {
 }
 
 // auditFailover records a completed failover, with its verdict if it has one.
-func (s *Service) auditFailover(p params, by string) {
+func (s *Service) auditFailover(p pairjob.Params, by string) {
 	e := admin.SiteEvent{Kind: admin.EventBackend, Subject: string(p.Backend), Text: "failed over to " + string(p.Replica), By: by}
 	s.host.Audit(e)
 
-	switch _, verdict := s.cfg.Sync.Describe(p.Backend); {
+	switch _, verdict := syncrep.Describe(s.host.State(), s.cfg.Pairs.Facts(p.Backend)); {
 	case verdict == nil:
 		return
 	case verdict.Safe:

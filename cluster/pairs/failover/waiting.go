@@ -7,16 +7,18 @@ import (
 	"sync"
 	"time"
 
+	"murder/cluster/pairs/pairjob"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/internal/sleep"
 )
 
+var callWaiting = service.Method[waitingReport, []mbox.Name]{Name: "failover-waiting", Access: service.Frontends} // a frontend to the job's worker
+
 // This file is a frontend's part in a failover: it reports the users whose logins and deliveries are waiting.
 
 const (
-	callWaiting = "failover-waiting" // a frontend to the job's worker
 	reportEvery = 25 * time.Millisecond
 	maxReported = 500
 	// stuckAfter is how long clients wait for a failover that switches no user. They occupy sessions of the MTA, which the
@@ -49,10 +51,10 @@ func (s *Service) Expedite(name mbox.Name) (soon bool) {
 	v := s.host.State()
 	e, _ := v.Get(name)
 	backend := e.Location.Server()
-	if v.Pair(backend).State != fsm.PairFailingOver || !hasRunningJob(v, backend) {
+	if v.Pair(backend).State != fsm.PairFailingOver || !pairjob.IsRunning(v, backend) {
 		return false
 	}
-	item, _ := v.OpenJobItem(itemName(backend))
+	item, _ := v.OpenJobItem(pairjob.ItemName(backend))
 
 	stored, _ := s.waiters.LoadOrStore(backend, new(waiters))
 	w := stored.(*waiters)
@@ -69,11 +71,10 @@ func (s *Service) Expedite(name mbox.Name) (soon bool) {
 func (s *Service) reportWaiting(ctx context.Context, backend mbox.Server, w *waiters) {
 	for roots := w.take(); len(roots) > 0; roots = w.take() {
 		v := s.host.State()
-		item, _ := v.OpenJobItem(itemName(backend))
+		item, _ := v.OpenJobItem(pairjob.ItemName(backend))
 		if worker, ok := v.Node(item.Worker); ok {
 			limited, cancel := context.WithTimeout(ctx, service.CallTimeout)
-			var staying []mbox.Name
-			_ = s.host.Call(limited, worker.ID, worker.Address, callWaiting, waitingReport{backend, roots}, &staying)
+			staying, _ := callWaiting.Call(limited, s.host, worker, waitingReport{backend, roots})
 			cancel()
 			for _, root := range staying {
 				w.staying.Store(root, item.ID.Job)

@@ -7,21 +7,22 @@ package pairhistory
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"sync"
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/internal/mbox"
 )
 
-const (
-	callRead     = "pair-history"
-	callExchange = "pair-history-exchange"
+var (
+	callRead     = service.Method[service.None, []admin.PairHistory]{Name: "pair-history", Access: service.Frontends}
+	callExchange = service.Method[[]admin.PairHistory, []admin.PairHistory]{Name: "pair-history-exchange", Access: service.Coordinators}
+)
 
+const (
 	sampleEvery   = 5 * time.Second
 	exchangeEvery = 30 * time.Second
 	saveEvery     = 5 * time.Minute
@@ -29,7 +30,7 @@ const (
 
 // Config is what the service needs of its node.
 type Config struct {
-	Statuses func() []failover.Status // called on the leader
+	Statuses func() []pairstatus.Status // called on the leader
 	File     string
 }
 
@@ -45,26 +46,27 @@ type Service struct {
 // Register adds the service to a node.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg = h, cfg
+	if h.Role == identity.Coordinator { // not in run, which waits for a map: the history is most useful during an outage
+		s.restore()
+	}
+
 	h.Register(service.Service{Name: "pair-history", Run: s.run, Calls: []service.Call{
-		service.Handle(callRead, service.Frontends,
-			func(context.Context, identity.Member, service.None) ([]admin.PairHistory, error) {
-				return s.current(), nil
-			}),
-		service.Handle(callExchange, service.Coordinators,
-			func(_ context.Context, _ identity.Member, theirs []admin.PairHistory) ([]admin.PairHistory, error) {
-				s.add(s.owner(), theirs)
-				return s.current(), nil
-			}),
+		callRead.Handle(func(context.Context, identity.Member, service.None) ([]admin.PairHistory, error) {
+			return s.current(), nil
+		}),
+		callExchange.Handle(func(_ context.Context, _ identity.Member, theirs []admin.PairHistory) ([]admin.PairHistory, error) {
+			s.add(s.owner(), theirs)
+			return s.current(), nil
+		}),
 	}})
 }
 
 // Routes returns the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "GET", Path: admin.PathPairHistory, Access: admin.AccessRead,
-		Summary: "List each pair's [state and lag](console.md#history-of-a-pair) for each minute of the last day."}, s.read)}
+	return []admin.Route{admin.GetPairHistory.Handle(s.read)}
 }
 
-func (s *Service) read(ctx context.Context, _ *http.Request, _ admin.None) ([]admin.PairHistory, error) {
+func (s *Service) read(ctx context.Context, _ admin.None) ([]admin.PairHistory, error) {
 	if !s.host.Member() {
 		return nil, service.ErrNotMember
 	}
@@ -72,7 +74,7 @@ func (s *Service) read(ctx context.Context, _ *http.Request, _ admin.None) ([]ad
 	var leaders []admin.PairHistory
 	if !s.leads() {
 		var err error
-		leaders, err = s.callLeader(ctx, callRead, nil)
+		leaders, err = callLeader(ctx, s.host, callRead, nil)
 		if err != nil && s.host.Role != identity.Coordinator {
 			return nil, fmt.Errorf("the leader did not send it, so try a coordinator: %w", err)
 		}
@@ -85,11 +87,6 @@ func (s *Service) run(ctx context.Context) {
 		return
 	}
 
-	stored, err := load(s.cfg.File)
-	if err != nil {
-		s.host.Log.Warn("history of the pairs is unreadable, and will be replaced", "file", s.cfg.File, "err", err)
-	}
-	s.add(sameOwner, stored)
 	defer s.store()
 
 	var last exchange
@@ -123,7 +120,7 @@ func (s *Service) update(ctx context.Context, last exchange) exchange {
 	if leader == "" || leader == last.leader && time.Since(last.at) < exchangeEvery {
 		return last
 	}
-	theirs, err := s.callLeader(ctx, callExchange, s.current())
+	theirs, err := callLeader(ctx, s.host, callExchange, s.current())
 	if err != nil { // as with a leader of an older release
 		s.host.Log.Debug("history of the pairs not exchanged", "leader", leader, "err", err)
 	}
@@ -131,17 +128,11 @@ func (s *Service) update(ctx context.Context, last exchange) exchange {
 	return exchange{leader, time.Now()}
 }
 
-// callLeader tries only once, unlike Host.CallLeader: a page must not wait for an election.
-func (s *Service) callLeader(ctx context.Context, call string, in []admin.PairHistory) (out []admin.PairHistory, _ error) {
+// callLeader tries only once: a page must not wait for an election.
+func callLeader[In any](ctx context.Context, h *service.Host, m service.Method[In, []admin.PairHistory], in In) ([]admin.PairHistory, error) {
 	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
 	defer cancel()
-
-	link, err := s.host.LeaderLink(ctx)
-	if err != nil {
-		return nil, err
-	}
-	err = link.Call(ctx, call, in, &out)
-	return out, err
+	return m.LeaderOnce(ctx, h, in)
 }
 
 func (s *Service) leads() bool {
@@ -165,6 +156,14 @@ func (s *Service) current() []admin.PairHistory {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.kept
+}
+
+func (s *Service) restore() {
+	stored, err := load(s.cfg.File)
+	if err != nil {
+		s.host.Log.Warn("history of the pairs is unreadable, and will be replaced", "file", s.cfg.File, "err", err)
+	}
+	s.add(sameOwner, stored)
 }
 
 func (s *Service) store() {

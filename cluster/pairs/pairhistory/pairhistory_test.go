@@ -12,7 +12,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/fsm"
 )
 
@@ -98,24 +99,24 @@ func TestLargestHistoryFitsItsFile(t *testing.T) {
 }
 
 func TestSample(t *testing.T) {
-	current := &failover.Lag{Seconds: 3, Reached: noon}
+	current := &supervisor.Lag{Seconds: 3, Reached: noon}
 	for _, c := range []struct {
-		status failover.Status
+		status pairstatus.Status
 		state  admin.PairState
 		lag    int32
 	}{
-		{failover.Status{}, admin.PairUnknown, -1},
-		{failover.Status{Redundancy: "measuring", Sync: fsm.SyncRequire, Deferring: true}, admin.PairUnknown, -1},
-		{failover.Status{Redundancy: "ok", Lag: current, Sync: fsm.SyncPrefer, Protected: true}, admin.PairProtected, 3},
-		{failover.Status{Redundancy: "ok", Lag: current}, admin.PairAsynchronous, 3},
-		{failover.Status{Redundancy: "ok", Lag: current, Sync: fsm.SyncPrefer}, admin.PairUnprotected, 3},
-		{failover.Status{Redundancy: "lost", Lag: &failover.Lag{Reached: noon, ReplicaError: "down"}}, admin.PairNoReplica, -1},
-		{failover.Status{Redundancy: "lost", Sync: fsm.SyncRequire, Deferring: true}, admin.PairDeferring, -1},
-		{failover.Status{Redundancy: "ok", Lag: &failover.Lag{Reached: noon, BackendError: "down"}}, admin.PairUnreachable, -1},
+		{pairstatus.Status{}, admin.PairUnknown, -1},
+		{pairstatus.Status{Redundancy: "measuring", Sync: fsm.SyncRequire, Deferring: true}, admin.PairUnknown, -1},
+		{pairstatus.Status{Redundancy: "ok", Lag: current, Sync: fsm.SyncPrefer, Protected: true}, admin.PairProtected, 3},
+		{pairstatus.Status{Redundancy: "ok", Lag: current}, admin.PairAsynchronous, 3},
+		{pairstatus.Status{Redundancy: "ok", Lag: current, Sync: fsm.SyncPrefer}, admin.PairUnprotected, 3},
+		{pairstatus.Status{Redundancy: "lost", Lag: &supervisor.Lag{Reached: noon, ReplicaError: "down"}}, admin.PairNoReplica, -1},
+		{pairstatus.Status{Redundancy: "lost", Sync: fsm.SyncRequire, Deferring: true}, admin.PairDeferring, -1},
+		{pairstatus.Status{Redundancy: "ok", Lag: &supervisor.Lag{Reached: noon, BackendError: "down"}}, admin.PairUnreachable, -1},
 	} {
-		c.status.Backend, c.status.State = "be1", failover.StateActive
-		replaced := failover.Status{Backend: "old", State: failover.StateFenced}
-		got := sample(noon, func(string) string { return "be1" }, []failover.Status{replaced, c.status})
+		c.status.Backend, c.status.State = "be1", pairstatus.StateActive
+		replaced := pairstatus.Status{Backend: "old", State: pairstatus.StateFenced}
+		got := sample(noon, func(string) string { return "be1" }, []pairstatus.Status{replaced, c.status})
 		if !reflect.DeepEqual(got, minute("be1", 0, c.state, c.lag)) {
 			t.Errorf("%+v gives %v", c.status, got)
 		}

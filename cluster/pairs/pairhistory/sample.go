@@ -4,13 +4,14 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/cluster/pairs/replication"
+	"murder/cluster/pairs/supervisor"
 	"murder/fsm"
 )
 
 // sample returns a history of one minute for each server that has a pair's users.
-func sample(now time.Time, owner ownerFunc, statuses []failover.Status) (list []admin.PairHistory) {
+func sample(now time.Time, owner ownerFunc, statuses []pairstatus.Status) (list []admin.PairHistory) {
 	for _, s := range statuses {
 		if owner(s.Backend) == s.Backend {
 			list = append(list, admin.PairHistory{Backend: s.Backend, Start: now.Truncate(time.Minute),
@@ -20,9 +21,9 @@ func sample(now time.Time, owner ownerFunc, statuses []failover.Status) (list []
 	return list
 }
 
-func stateOf(s failover.Status) admin.PairState {
+func stateOf(s pairstatus.Status) admin.PairState {
 	switch {
-	case s.State != failover.StateActive, s.Lag != nil && s.Lag.BackendError != "":
+	case s.State != pairstatus.StateActive, s.Lag != nil && s.Lag.BackendError != "":
 		return admin.PairUnreachable
 	case s.Redundancy == replication.RedundancyMeasuring: // a new leader has no verdict yet
 		return admin.PairUnknown
@@ -40,7 +41,7 @@ func stateOf(s failover.Status) admin.PairState {
 	return admin.PairUnknown
 }
 
-func lagOf(lag *failover.Lag) int32 {
+func lagOf(lag *supervisor.Lag) int32 {
 	if lag == nil || !lag.Known() || lag.BackendError != "" || lag.ReplicaError != "" {
 		return admin.LagUnknown
 	}

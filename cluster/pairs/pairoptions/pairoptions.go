@@ -25,9 +25,10 @@ import (
 	"murder/internal/textfile"
 )
 
+var callProfile = service.Method[service.None, profile.Profile]{Name: "cyrus-options", Access: service.Coordinators}
+
 const (
-	callProfile = "cyrus-options"
-	pollEvery   = 15 * time.Second
+	pollEvery = 15 * time.Second
 )
 
 type monitor struct{ host *service.Host }
@@ -35,7 +36,7 @@ type monitor struct{ host *service.Host }
 // Register adds the services to a node.
 func Register(h *service.Host, syncWatch hostcall.Client) {
 	m := &monitor{host: h}
-	h.Register(poll("pairoptions", pollEvery, m.compareAll, service.Handle(callProfile, service.Coordinators, serveProfile)))
+	h.Register(poll("pairoptions", pollEvery, m.compareAll, callProfile.Handle(serveProfile)))
 	h.Register(poll("serverdata", mergeEvery, m.mergeAll, forward(serverdata.Read, syncWatch), forward(serverdata.Write, syncWatch)))
 }
 
@@ -107,7 +108,7 @@ type report struct {
 // collect queries the agents of some servers. One that fails has an empty profile: other checks report outages.
 func collect(ctx context.Context, h *service.Host, servers ...mbox.Server) []*report {
 	return query(ctx, h, servers, func(ctx context.Context, r *report) {
-		_ = h.Call(ctx, r.node.ID, r.node.Address, callProfile, nil, &r.profile)
+		r.profile, _ = callProfile.Call(ctx, h, r.node, nil)
 	})
 }
 

@@ -20,16 +20,21 @@ const (
 	mergeLimit = 20 * time.Second
 )
 
+// viaAgent is the call that an agent serves with forward.
+func viaAgent[In, Out any](r hostcall.Request[In, Out]) service.Method[In, Out] {
+	return service.Method[In, Out]{Name: string(r), Access: service.Coordinators}
+}
+
 // forward has an agent pass a coordinator's request on to sync-watch.
 func forward[In, Out any](r hostcall.Request[In, Out], to hostcall.Client) service.Call {
-	return service.Handle(string(r), service.Coordinators, func(ctx context.Context, _ identity.Member, in In) (Out, error) {
+	return viaAgent(r).Handle(func(ctx context.Context, _ identity.Member, in In) (Out, error) {
 		return r.Call(ctx, to, in)
 	})
 }
 
 func snapshots(ctx context.Context, h *service.Host, servers ...mbox.Server) []*report {
 	return query(ctx, h, servers, func(ctx context.Context, r *report) {
-		_ = h.Call(ctx, r.node.ID, r.node.Address, string(serverdata.Read), struct{}{}, &r.data)
+		r.data, _ = viaAgent(serverdata.Read).Call(ctx, h, r.node, struct{}{})
 		r.profile.Server = r.data.Server
 	})
 }
@@ -91,7 +96,7 @@ func merge(ctx context.Context, h *service.Host, reports []*report, active, repl
 	partners := []mbox.Server{replica, active}
 	for i, on := range []*report{a, r} { // the active server first, because a higher generation on the replica means a restore
 		u.Sum, u.Partner = on.data.Sum, string(partners[i])
-		if err := h.Call(ctx, on.node.ID, on.node.Address, string(serverdata.Write), u, nil); err != nil {
+		if _, err := viaAgent(serverdata.Write).Call(ctx, h, on.node, u); err != nil {
 			return fmt.Errorf(failed, on.data.Server, err)
 		}
 	}

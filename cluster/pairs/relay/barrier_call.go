@@ -58,8 +58,7 @@ func (s *Service) barrierAt(ctx context.Context, node fsm.Node, req confirmReque
 	cause := errNotRelayed
 	for retry := ctx.Err() == nil; retry; retry = sleep.For(ctx, repeatAfter) {
 		began := time.Now()
-		var c confirmation
-		err := s.host.Call(ctx, node.ID, node.Address, callConfirm, req, &c)
+		c, err := callConfirm.Call(ctx, s.host, node, req)
 		if err == nil && c.Lacking != "" {
 			return fmt.Errorf("%w: %s", ErrLacking, c.Lacking)
 		}

@@ -9,14 +9,16 @@ import (
 	"time"
 
 	"murder/cluster/peer/identity"
+	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 	"murder/internal/sleep"
 )
 
+var callConfirm = service.Method[confirmRequest, confirmation]{Name: "replication-confirm", Access: service.Frontends, Waiting: true}
+
 const (
-	callConfirm = "replication-confirm"
 	// BarrierLimit is how long a barrier may take.
 	BarrierLimit = 10 * time.Second
 	// writerIdle is when the connection for a backend's barriers is closed.

@@ -12,7 +12,7 @@ import (
 	"murder/internal/mbox"
 )
 
-const callCaching = "replication-caching"
+var callCaching = service.Method[service.None, []mbox.Server]{Name: "replication-caching", Access: service.Coordinators, NotToAgents: true}
 
 var errCaches = errors.New("with its cache, sync_client can skip a shared mailbox unnoticed: " +
 	"remove sync_cache_db_path from imapd.conf on both servers, and restart sync_client")
@@ -46,9 +46,8 @@ func (s *Service) listCaching(context.Context, identity.Member, service.None) ([
 
 // CheckNoCache returns an error if a relay would refuse a backend's barriers under fsm.SyncRequire because of the cache.
 func (s *Service) CheckNoCache(ctx context.Context, backend mbox.Server) error {
-	caching, _, err := service.Gather[mbox.Server](ctx, s.host, callCaching, nil)
-	if slices.Contains(caching, backend) {
+	if slices.Contains(service.Survey(ctx, s.host, callCaching, nil).Items, backend) {
 		return errCaches
 	}
-	return err
+	return nil
 }

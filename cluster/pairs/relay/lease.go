@@ -11,13 +11,16 @@ import (
 
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/mbox"
 )
 
-const (
-	callStop    = "replication-stop"
-	callExpired = "replication-expired" // a coordinator to the leader
+var (
+	callStop    = service.Method[stopRequest, service.None]{Name: "replication-stop", Access: service.Coordinators}
+	callExpired = service.Method[service.None, []string]{Name: "replication-expired", Access: service.Coordinators} // a coordinator to the leader
+)
 
+const (
 	// leaseTime outlasts an election, so that a change of leader closes no connection.
 	leaseTime  = 3 * time.Second
 	renewEvery = 500 * time.Millisecond
@@ -168,9 +171,7 @@ func (s *Service) listExpired(ctx context.Context, _ identity.Member, _ service.
 func expiredRelays(ctx context.Context, h *service.Host) (nodes []string) {
 	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
 	defer cancel()
-	if err := h.CallLeader(ctx, callExpired, nil, &nodes); err != nil {
-		return nil
-	}
+	nodes, _ = callExpired.Leader(ctx, h, nil)
 	return nodes
 }
 
@@ -185,17 +186,11 @@ func AwaitStopped(ctx context.Context, h *service.Host, backend mbox.Server) err
 	defer cancel()
 
 	expired := expiredRelays(leases, h)
-	var wg sync.WaitGroup
-	for _, node := range relays(v) {
-		if slices.Contains(expired, node.ID) {
-			continue
+	running := slices.DeleteFunc(relays(v), func(n fsm.Node) bool { return slices.Contains(expired, n.ID) })
+	for r := range callStop.Each(leases, h, running, stopRequest{backend, v.Index()}) {
+		if r.Err != nil {
+			<-leases.Done() // even a refused connection proves nothing: a firewall can reject it
 		}
-		wg.Go(func() {
-			if h.Call(leases, node.ID, node.Address, callStop, stopRequest{backend, v.Index()}, nil) != nil {
-				<-leases.Done() // even a refused connection proves nothing: a firewall can reject it
-			}
-		})
 	}
-	wg.Wait()
 	return ctx.Err()
 }

@@ -13,9 +13,9 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callObserve = "replication-observe"
+var callObserve = service.Method[observeRequest, Observation]{Name: "replication-observe", Access: service.Coordinators}
 
+const (
 	// MarkerUser has no mailboxes. Package replication writes its markers as this user's subscriptions.
 	MarkerUser = "murder-marker"
 	// MarkerRemoval and a marker's name stand for its removal.
@@ -70,6 +70,7 @@ type Observation struct {
 	Sessions int           `json:"sessions,omitempty"`  // its open connections to the replica
 	Busy     bool          `json:"busy,omitempty"`      // changes other than markers make progress
 	Stuck    bool          `json:"stuck,omitempty"`     // Refusal is about a failed change, which has a finding of its own
+	BadLogin bool          `json:"bad_login,omitempty"` // Refusal is about a failed login
 	Relay    string        `json:"relay,omitempty"`     // the coordinator of its last login
 	Agent    string        `json:"agent,omitempty"`     // through which that login came
 	LoginAge time.Duration `json:"login_age,omitempty"` // of that login
@@ -94,10 +95,10 @@ func (o *Observation) merge(other Observation) {
 		o.served = other.Sessions > 0 && other.Refusal == ""
 	}
 	if other.Refusal != "" && (later || o.Refusal == "") {
-		o.Refusal, o.Stuck, o.Reply = other.Refusal, other.Stuck, other.Reply
+		o.Refusal, o.Stuck, o.BadLogin, o.Reply = other.Refusal, other.Stuck, other.BadLogin, other.Reply
 	}
 	if o.Busy || o.served { // another relay serves it
-		o.Refusal, o.Stuck, o.Reply = "", false, ""
+		o.Refusal, o.Stuck, o.BadLogin, o.Reply = "", false, false, ""
 	}
 }
 
@@ -133,7 +134,7 @@ func (s *Service) observe(_ context.Context, _ identity.Member, req observeReque
 		o.Refused = slices.Clone(b.refused)
 	}
 	if now.Sub(b.refusal.at) < refusalAge {
-		o.Refusal = "the relay on " + s.host.ID + " cannot serve it: " + b.refusal.text
+		o.Refusal, o.BadLogin = "the relay on "+s.host.ID+" cannot serve it: "+b.refusal.text, b.refusal.badLogin
 	} else if b.stuck.current(now) {
 		replica, _ := Target(s.host.State(), req.Backend)
 		o.Refusal, o.Stuck, o.Busy = b.stuck.cause(req.Backend, replica), true, false
@@ -149,21 +150,13 @@ func (s *Service) observe(_ context.Context, _ identity.Member, req observeReque
 func Observe(ctx context.Context, h *service.Host, backend mbox.Server, enough func(Observation) bool, markers ...string) Observation {
 	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
 	defer cancel()
-	nodes := relays(h.State())
-	replies := make(chan Observation, len(nodes))
-	for _, node := range nodes {
-		go func() {
-			var o Observation
-			err := h.Call(ctx, node.ID, node.Address, callObserve, observeRequest{backend, markers}, &o)
-			if err != nil {
-				o.Partial, o.Unreachable = true, []string{node.ID}
-			}
-			replies <- o
-		}()
-	}
+
 	all := Observation{Passed: map[string]int{}}
-	for range nodes {
-		all.merge(<-replies)
+	for r := range callObserve.Each(ctx, h, relays(h.State()), observeRequest{backend, markers}) {
+		if r.Err != nil {
+			r.Out = Observation{Partial: true, Unreachable: []string{r.Node.ID}}
+		}
+		all.merge(r.Out)
 		if enough(all) {
 			break
 		}
@@ -172,11 +165,6 @@ func Observe(ctx context.Context, h *service.Host, backend mbox.Server, enough f
 }
 
 // relays returns the coordinators that listen for replication.
-func relays(v *fsm.View) (list []fsm.Node) {
-	for n := range v.Nodes {
-		if n.Role == fsm.RoleCoordinator && n.Services["csync"] != "" {
-			list = append(list, n)
-		}
-	}
-	return list
+func relays(v *fsm.View) []fsm.Node {
+	return service.Nodes(v, func(n fsm.Node) bool { return n.Role == fsm.RoleCoordinator && n.Services["csync"] != "" })
 }

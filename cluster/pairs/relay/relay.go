@@ -104,8 +104,9 @@ type history struct {
 }
 
 type refusal struct {
-	text string
-	at   time.Time
+	badLogin bool
+	text     string
+	at       time.Time
 }
 
 // historyOf needs s.mu.
@@ -125,11 +126,11 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		return slices.Concat(s.stuckFindings(), s.quotaFindings(), s.routing.findings(h.ID))
 	}
 	h.Register(service.Service{Name: "replication", Run: s.run, Metrics: s.metrics, Findings: findings, Calls: []service.Call{
-		service.Handle(callStop, service.Coordinators, s.confirmStop),
-		service.Handle(callExpired, service.Coordinators, s.listExpired),
-		service.Handle(callObserve, service.Coordinators, s.observe),
-		service.Handle(callCaching, service.Coordinators, s.listCaching).NotToAgents(),
-		service.Handle(callConfirm, service.Frontends, s.serveConfirm).Waiting(),
+		callStop.Handle(s.confirmStop),
+		callExpired.Handle(s.listExpired),
+		callObserve.Handle(s.observe),
+		callCaching.Handle(s.listCaching),
+		callConfirm.Handle(s.serveConfirm),
 	}})
 }
 
@@ -255,7 +256,8 @@ func (s *Server) refuseLogin(conn net.Conn, user string, err error) {
 	if backend, ok := s.cfg.Backend(user); ok {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.historyOf(s.host.State().CurrentName(backend)).refusal = refusal{"a login as " + user + " has failed; check sync_password", time.Now()}
+		s.historyOf(s.host.State().CurrentName(backend)).refusal = refusal{text: "a login as " + user + " has failed; check sync_password", at: time.Now(),
+			badLogin: true}
 	}
 }
 
@@ -368,7 +370,7 @@ func (s *Service) record(backend mbox.Server, err error) {
 		}
 	default:
 		s.metrics.logins.WithLabelValues(resultUnavailable).Inc()
-		b.refusal, b.degraded = refusal{err.Error(), time.Now()}, time.Now()
+		b.refusal, b.degraded = refusal{text: err.Error(), at: time.Now()}, time.Now()
 		s.logRefusal(backend, err.Error())
 	}
 }

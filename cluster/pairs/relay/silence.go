@@ -48,7 +48,7 @@ func (s *Service) checkSilence(c *session) {
 func (s *Service) giveUp(c *session, reason error) {
 	s.mu.Lock()
 	b := s.historyOf(c.backend)
-	b.refusal, b.degraded = refusal{reason.Error(), time.Now()}, time.Now()
+	b.refusal, b.degraded = refusal{text: reason.Error(), at: time.Now()}, time.Now()
 	s.mu.Unlock()
 	c.cut(reason)
 }

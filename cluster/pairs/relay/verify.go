@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"murder/cluster/admin"
+	"murder/cluster/pairs/diff"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/imapclient"
@@ -133,66 +134,36 @@ func suspectNames(v *fsm.View, backend mbox.Server, unseen []mbox.Stored, others
 
 // lacking returns the mailboxes in which the backend has mail that replication does not bring to the replica.
 func (s *Service) lacking(ctx context.Context, backend mbox.Server, b *barriers, names []mbox.Name) ([]mbox.Name, error) {
-	first, err := s.readBoth(ctx, backend, b, names)
-	if err != nil {
-		return nil, err
-	}
-	behind := first.behind(first)
-	if len(behind) == 0 {
-		return nil, nil
-	}
-
-	// Newer mail explains a difference until the next barrier.
-	if err := s.pass(ctx, backend, b); err != nil {
-		return nil, err
-	}
-	second, err := s.readBoth(ctx, backend, b, behind)
-	return second.behind(first), err
-}
-
-// copies are some mailboxes on both servers.
-type copies struct {
-	backend, replica map[mbox.Name]cyrusadmin.Folder
-}
-
-func (c copies) of(name mbox.Name) cyrusadmin.Copies {
-	return cyrusadmin.Copies{Backend: c.backend[name], Replica: c.replica[name]}
-}
-
-// behind returns the mailboxes that the backend still has, and in which the replica lacks mail that it had earlier.
-func (c copies) behind(earlier copies) (names []mbox.Name) {
-	for name, f := range c.backend {
-		want, have := earlier.backend[name], c.replica[name]
-		replicated := have.UniqueID == want.UniqueID && have.LastUID >= want.LastUID
-		forked := c.of(name).Forked(earlier.of(name))
-		if f.UniqueID == want.UniqueID && want.LastUID > 0 && (!replicated || forked) {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
+	found, err := diff.Comparison{
+		Test: diff.HasMail,
+		Read: func(ctx context.Context, names []mbox.Name) (_, _ diff.Positions, _ error) {
+			return s.readBoth(ctx, backend, b, names)
+		},
+		Wait: func(ctx context.Context) error { return s.pass(ctx, backend, b) },
+	}.Run(ctx, names)
+	return found.Names(), err
 }
 
 // readBoth reads each mailbox on the backend first.
-func (s *Service) readBoth(ctx context.Context, backend mbox.Server, b *barriers, names []mbox.Name) (copies, error) {
-	c := copies{map[mbox.Name]cyrusadmin.Folder{}, map[mbox.Name]cyrusadmin.Folder{}}
+func (s *Service) readBoth(ctx context.Context, backend mbox.Server, b *barriers, names []mbox.Name) (atBackend, atReplica diff.Positions, _ error) {
 	replica, active := Target(s.host.State(), backend)
 	if !active {
-		return c, errInactive
+		return nil, nil, errInactive
 	}
 
+	atBackend, atReplica = diff.Positions{}, diff.Positions{}
 	for batch := range slices.Chunk(names, readBatch) {
 		err := inTurn(ctx, b.reading, func() error {
-			if err := s.readFolders(ctx, backend, batch, c.backend); err != nil {
+			if err := s.readPositions(ctx, backend, batch, atBackend); err != nil {
 				return err
 			}
-			return s.readFolders(ctx, replica, batch, c.replica)
+			return s.readPositions(ctx, replica, batch, atReplica)
 		})
 		if err != nil {
-			return c, err
+			return nil, nil, err
 		}
 	}
-	return c, nil
+	return atBackend, atReplica, nil
 }
 
 // inTurn runs work while it holds the only place in turn.
@@ -206,12 +177,10 @@ func inTurn(ctx context.Context, turn chan struct{}, work func() error) error {
 	return work()
 }
 
-func (s *Service) readFolders(ctx context.Context, server mbox.Server, names []mbox.Name, found map[mbox.Name]cyrusadmin.Folder) error {
+func (s *Service) readPositions(ctx context.Context, server mbox.Server, names []mbox.Name, found diff.Positions) error {
 	err := s.query(ctx, server, func(ctx context.Context, client *cyrusadmin.Client) error {
-		folders, err := client.States(ctx, names)
-		for _, f := range folders {
-			found[f.Name] = f
-		}
+		positions, err := diff.Read(ctx, client, names)
+		maps.Copy(found, positions)
 		return err
 	})
 	if err != nil {

@@ -5,9 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/csync"
-	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/test/kit/paircases"
 	"murder/test/kit/safety"
 	"murder/test/kit/seed"
 )
@@ -65,18 +67,27 @@ func TestMissingBarrierIsAGap(t *testing.T) {
 	}
 }
 
-func TestOnlyEarlierMailCountsAsLacking(t *testing.T) {
-	type folders = map[mbox.Name]cyrusadmin.Folder
-	at := func(id string, uid uint32) cyrusadmin.Folder { return cyrusadmin.Folder{UniqueID: id, LastUID: uid} }
-	first := copies{backend: folders{"busy": at("1", 5), "late": at("2", 5), "deleted": at("3", 5), "replaced": at("4", 5),
-		"namesake": at("5", 5), "absent": at("6", 1), "empty": at("7", 0)}}
-	second := copies{
-		backend: folders{"busy": at("1", 9), "late": at("2", 5), "replaced": at("8", 1), "namesake": at("5", 5),
-			"absent": at("6", 1), "empty": at("7", 0)},
-		replica: folders{"busy": at("1", 5), "late": at("2", 4), "namesake": at("0", 9)},
+func TestComparisonForADelivery(t *testing.T) {
+	m := fsm.New()
+	_, err := m.Apply(1, fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: fsm.SetClusterVersion{Version: fsm.Version5}},
+		{Command: fsm.PutBackend{Backend: fsm.Backend{Name: "be1"}}},
+		{Command: fsm.PutBackend{Backend: fsm.Backend{Name: "be2", ReplicaOf: "be1"}}}}))
+	if err != nil {
+		t.Fatal(err)
 	}
 
-	if got, want := second.behind(first), []mbox.Name{"absent", "late", "namesake"}; !slices.Equal(got, want) {
-		t.Errorf(safety.Violation+"got %v, want %v", got, want)
+	for name, c := range paircases.All {
+		t.Run(name, func(t *testing.T) {
+			s := &Service{host: &service.Host{State: m.View}}
+			backend, replica := c.Connect(t, c.HasMail)
+			s.clients.put("be1", backend)
+			s.clients.put("be2", replica)
+			b := &barriers{reading: make(chan struct{}, 1), writing: true, log: barrierLog{passed: 1}} // the next passes at once
+
+			lacking, err := s.lacking(t.Context(), "be1", b, []mbox.Name{paircases.Mailbox})
+			if got := paircases.ResultOf(b.log.wanted > 0, len(lacking) > 0); got != c.HasMail || err != nil {
+				t.Errorf(safety.Violation+"%s, %v; want %s", got, err, c.HasMail)
+			}
+		})
 	}
 }

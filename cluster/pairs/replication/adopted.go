@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"murder/cluster/pairs/diff"
 	"murder/fsm"
 	"murder/internal/cyrussync"
 )
@@ -20,7 +21,7 @@ func (c *comparer) queueAdopted(ctx context.Context, v *fsm.View) {
 
 		c.followed = next
 		for _, change := range changes {
-			arrived := c.covers(v, change.Entry) && change.Old.Server() != c.backend
+			arrived := diff.Covers(v, c.backend, change.Entry) && change.Old.Server() != c.backend
 			_, moving := v.MoveOf(change.Name) // a move waits for the replica itself
 			if arrived && !moving && !cyrussync.IsProbe(change.Name) {
 				c.adopted = append(c.adopted, change.Name)

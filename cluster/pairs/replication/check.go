@@ -10,6 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/supervisor"
 	"murder/internal/backend"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
@@ -19,8 +20,11 @@ import (
 // checkLimit is how long murderctl backend check waits for the markers.
 const checkLimit = 10 * time.Second
 
-// Check tests the replication of the pair that a server belongs to, if there is one, for murderctl backend check.
-func (m *Monitor) Check(ctx context.Context, server mbox.Server) []backendcheck.Result {
+type lagFunc = func(context.Context, mbox.Server) *supervisor.Lag
+
+// Check tests the replication of the pair that a server belongs to, if there is one, for murderctl backend check. Any
+// coordinator runs it, so the caller provides the leader's measurement.
+func (m *Monitor) Check(ctx context.Context, server mbox.Server, lagOf lagFunc) []backendcheck.Result {
 	v := m.host.State()
 	backend := cmp.Or(v.Pair(server).Primary(), server)
 	replica, ok := relay.Target(v, backend)
@@ -68,10 +72,10 @@ func (m *Monitor) Check(ctx context.Context, server mbox.Server) []backendcheck.
 	switch pair.Route(ctx) {
 	case RouteDirect:
 		return []backendcheck.Result{result("replication", backendcheck.Notice, fmt.Sprintf("%s writes directly to %s, so its replication is not fenced", backend, replica)),
-			m.checkCopy(ctx, backend, replica)}
+			checkCopy(ctx, lagOf, backend, replica)}
 	case "":
 		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Notice,
-			Detail: fmt.Sprintf("changes reach %s, but a coordinator does not respond, so their route is unknown", replica)}, m.checkCopy(ctx, backend, replica)}
+			Detail: fmt.Sprintf("changes reach %s, but a coordinator does not respond, so their route is unknown", replica)}, checkCopy(ctx, lagOf, backend, replica)}
 	}
 	forth := result("replication", backendcheck.OK, fmt.Sprintf("changes of %s reach %s through the relay within %v", backend, replica, took))
 	// Cyrus reads sync_log only to write that log (sync_log.c, sync_log_enabled), and no relay accepts a replica's changes.
@@ -82,7 +86,7 @@ func (m *Monitor) Check(ctx context.Context, server mbox.Server) []backendcheck.
 	} else if !Standby(ctx, m.host, &m.admin, replica) {
 		back = result(back.Check, backendcheck.Problem, fmt.Sprintf("no sync_client of %s has logged in to a relay lately, so it would not replicate after a switchover", replica))
 	}
-	return []backendcheck.Result{forth, back, m.checkCopy(ctx, backend, replica)}
+	return []backendcheck.Result{forth, back, checkCopy(ctx, lagOf, backend, replica)}
 }
 
 // explainLate adds the cause to a result about late markers. It keeps the pair's lines as the fix only where they may be missing.
@@ -105,7 +109,7 @@ func explainLate(r backendcheck.Result, e evidence) backendcheck.Result {
 	case c == causeNotConnected && e.seen.Relay == "":
 		why += "; " + finishJoin("the backend").String()
 	case c == causeAgent, c == causeCoordinator, c == causeRefusal:
-		why, r.Fixes = why+"; "+admin.Sentence(next.steps), nil
+		why, r.Fixes = why+"; "+admin.Sentence(next.Steps), nil
 	}
 	r.Detail += ": " + why
 	return r
@@ -128,10 +132,10 @@ func (m *Monitor) cannotReceive(check string, server mbox.Server, err error) bac
 
 // checkCopy reports the leader's comparison of the mailboxes, because markers arrive without the initial copy too. The operator
 // may have just started replication or the copy, so the comparison gets a few rounds to notice.
-func (m *Monitor) checkCopy(ctx context.Context, active, replica mbox.Server) backendcheck.Result {
-	var lag Lag
+func checkCopy(ctx context.Context, lagOf lagFunc, active, replica mbox.Server) backendcheck.Result {
+	var lag supervisor.Lag
 	for end := time.Now().Add(3 * roundEvery); ; {
-		if latest := m.cfg.LeaderLag(ctx, active); latest != nil {
+		if latest := lagOf(ctx, active); latest != nil {
 			lag = *latest
 		}
 		if lag.Complete && lag.Known() || time.Now().After(end) || !sleep.For(ctx, roundEvery/8) {

@@ -5,10 +5,12 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"murder/cluster/pairs/diff"
+	"murder/cluster/pairs/supervisor"
 	"murder/fsm"
-	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
@@ -29,8 +31,8 @@ const (
 // difference is a mailbox whose two copies differ. That is normal until markers that were written after since have arrived.
 type difference struct {
 	since           time.Time
-	first           Position // the backend's at since
-	latest, replica Position
+	first           diff.Position // the backend's at since
+	latest, replica diff.Position
 	ahead, lasting  bool
 	counted         bool // see countMessages
 	count           int
@@ -39,21 +41,21 @@ type difference struct {
 type differences map[mbox.Name]difference
 
 // observe records the positions of one mailbox. The backend's was read first, and both after the markers of marked had arrived.
-func (d differences) observe(name mbox.Name, backend, replica Position, now, marked time.Time) {
+func (d differences) observe(name mbox.Name, backend, replica diff.Position, now, marked time.Time) {
 	old, known := d[name]
-	next := difference{since: now, first: backend, latest: backend, replica: replica, ahead: replica.hasMailBeyond(backend)}
+	next := difference{since: now, first: backend, latest: backend, replica: replica, ahead: replica.HasMailBeyond(backend)}
 	switch {
-	case !next.ahead && replica.reached(backend):
+	case !next.ahead && replica.Reached(backend):
 		delete(d, name)
 		return
 	case !known && len(d) >= maxDifferences:
 		return
 	// Under steady writes the copies always differ, but by ever newer changes.
-	case known && old.ahead && next.ahead && !backend.reached(old.replica),
-		known && !old.ahead && !next.ahead && old.first.identity == backend.identity && !replica.reached(old.first):
+	case known && old.ahead && next.ahead && !backend.Reached(old.replica),
+		known && !old.ahead && !next.ahead && old.first.Identity == backend.Identity && !replica.Reached(old.first):
 		next.since, next.first, next.lasting = old.since, old.first, marked.After(old.since)
 		// No change that is still under way explains more mail in the same mailbox.
-		next.lasting = next.lasting || next.ahead && backend.identity != ""
+		next.lasting = next.lasting || next.ahead && backend.Identity != ""
 	}
 	if old.latest == backend && old.replica == replica {
 		next.counted, next.count = old.counted, old.count
@@ -63,9 +65,9 @@ func (d differences) observe(name mbox.Name, backend, replica Position, now, mar
 
 // confirmAhead reports a mailbox that is ahead without waiting for markers. A restored backend gets none.
 func (d differences) confirmAhead(name mbox.Name) {
-	if diff := d[name]; diff.ahead {
-		diff.lasting = true
-		d[name] = diff
+	if entry := d[name]; entry.ahead {
+		entry.lasting = true
+		d[name] = entry
 	}
 }
 
@@ -73,41 +75,41 @@ func (d differences) confirmAhead(name mbox.Name) {
 type comparison struct {
 	users, messages        int
 	oldest                 time.Time // of the differences in which the replica is behind
-	diverged, ahead, stale Names
-	reused                 Names // see differences.reused
-	complete               bool  // a sweep has ended since the replica was last away
-	verified               bool  // and the replica has since caught up with all that it found
+	diverged, ahead, stale supervisor.Names
+	reused                 supervisor.Names // see differences.reused
+	complete               bool             // a sweep has ended since the replica was last away
+	verified               bool             // and the replica has since caught up with all that it found
 }
 
 func (d differences) sum(elsewhere func(mbox.Name) bool) (c comparison) {
 	users := map[mbox.Name]bool{}
 	var diverged, ahead, stale []string
-	for name, diff := range d {
+	for name, entry := range d {
 		switch {
-		case diff.lasting && !diff.ahead:
+		case entry.lasting && !entry.ahead:
 			diverged = append(diverged, string(name))
-		case diff.lasting && elsewhere(name):
+		case entry.lasting && elsewhere(name):
 			stale = append(stale, string(name))
-		case diff.lasting:
+		case entry.lasting:
 			ahead = append(ahead, string(name))
 		}
-		if diff.ahead {
+		if entry.ahead {
 			continue
 		}
 		users[fsm.MoveRoot(name)] = true
-		c.messages += diff.missing()
-		if c.oldest.IsZero() || diff.since.Before(c.oldest) {
-			c.oldest = diff.since
+		c.messages += entry.missing()
+		if c.oldest.IsZero() || entry.since.Before(c.oldest) {
+			c.oldest = entry.since
 		}
 	}
-	c.users, c.diverged, c.ahead, c.stale = len(users), namesOf(diverged), namesOf(ahead), namesOf(stale)
+	c.users, c.diverged, c.ahead, c.stale = len(users), supervisor.NamesOf(diverged), supervisor.NamesOf(ahead), supervisor.NamesOf(stale)
 	return c
 }
 
 // lacking returns some mailboxes that the replica has not had under their names since before a time.
 func (d differences) lacking(before time.Time) (names []mbox.Name) {
-	for name, diff := range d {
-		if len(names) < perRound && diff.since.Before(before) && diff.latest.identity != "" && diff.replica.identity != diff.latest.identity {
+	for name, entry := range d {
+		if len(names) < perRound && entry.since.Before(before) && entry.latest.Identity != "" && entry.replica.Identity != entry.latest.Identity {
 			names = append(names, name)
 		}
 	}
@@ -116,25 +118,25 @@ func (d differences) lacking(before time.Time) (names []mbox.Name) {
 
 // reused returns the users and shared mailboxes in which the replica has had an earlier namesake of a mailbox since before a time,
 // together with the names in list.
-func (d differences) reused(before time.Time, list ...string) Names {
-	for name, diff := range d {
-		if diff.since.Before(before) && diff.replica.precedes(diff.latest) {
+func (d differences) reused(before time.Time, list ...string) supervisor.Names {
+	for name, entry := range d {
+		if entry.since.Before(before) && entry.replica.Precedes(entry.latest) {
 			list = append(list, string(fsm.MoveRoot(name)))
 		}
 	}
 	slices.Sort(list)
-	return namesOf(slices.Compact(list))
+	return supervisor.NamesOf(slices.Compact(list))
 }
 
 // comparer is the state of a watcher's comparison.
 type comparer struct {
 	*watcher
-	clients map[mbox.Server]*cyrusadmin.Client
-	diffs   differences
-	queue   []mbox.Name // names that only the replica lists, still to be compared
-	cursor  mbox.Name   // of the sweep
-	due     time.Time   // of the next sweep
-	swept   time.Time   // when the first sweep since the replica was last away ended
+	reader
+	diffs  differences
+	queue  []mbox.Name // names that only the replica lists, still to be compared
+	cursor mbox.Name   // of the sweep
+	due    time.Time   // of the next sweep
+	swept  time.Time   // when the first sweep since the replica was last away ended
 
 	// See queueAdopted.
 	adopted    []mbox.Name
@@ -143,13 +145,7 @@ type comparer struct {
 }
 
 func newComparer(w *watcher) *comparer {
-	return &comparer{watcher: w, clients: map[mbox.Server]*cyrusadmin.Client{}, diffs: differences{}}
-}
-
-func (c *comparer) close() {
-	for _, client := range c.clients {
-		client.Close()
-	}
+	return &comparer{watcher: w, reader: w.newReader(), diffs: differences{}}
 }
 
 func (w *watcher) compare(ctx context.Context) {
@@ -182,7 +178,7 @@ func (c *comparer) rest(ctx context.Context, pause time.Duration) bool {
 
 // hurrySweep lets a backend's first sweep skip a pause. Its pair is unprotected until that sweep ends.
 func (m *Monitor) hurrySweep(backend mbox.Server) {
-	if w := m.watcherOf(backend); w != nil {
+	if w := m.watchers.Of(backend); w != nil {
 		signal(w.hurry)
 	}
 }
@@ -198,14 +194,14 @@ func (c *comparer) round(ctx context.Context) {
 	var names []mbox.Name
 	var next mbox.Name
 	if sweeping {
-		names, next = c.sweep(v)
+		names, next = sweep(v, c.backend, c.cursor)
 	}
 	c.mu.Lock()
 	marked, refused := c.marked, c.progress.seen.Refused
 	restored := c.lag.Restored
 	c.mu.Unlock()
 	for _, name := range refused {
-		if e, ok := v.Get(name); ok && c.covers(v, e) {
+		if e, ok := v.Get(name); ok && diff.Covers(v, c.backend, e) {
 			names = append(names, name)
 		}
 	}
@@ -218,7 +214,7 @@ func (c *comparer) round(ctx context.Context) {
 	now := c.host.Now()
 	atReplica, replicaErr := c.positions(ctx, c.replica, names)
 	if backendErr == nil {
-		backendErr = c.checkOmitted(ctx, names, atBackend, atReplica)
+		backendErr = c.checkOmitted(ctx, c.backend, c.omitted(c.backend, names, atBackend), atReplica, c.diffs)
 	}
 	if replicaErr != nil { // it may come back with other disks
 		c.cursor, c.due, c.swept = "", time.Time{}, time.Time{}
@@ -239,7 +235,7 @@ func (c *comparer) round(ctx context.Context) {
 			if restored {
 				c.diffs.confirmAhead(name)
 			}
-		case known && !old.ahead && atReplica[name].reached(old.latest):
+		case known && !old.ahead && atReplica[name].Reached(old.latest):
 			delete(c.diffs, name)
 		}
 	}
@@ -264,7 +260,7 @@ func (c *comparer) round(ctx context.Context) {
 // recordRound notes a round that has read both servers, and whether a mailbox that differed has changed on the replica.
 func (c *comparer) recordRound(advanced bool, now time.Time) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlockAndReport()
 	c.progress.compared = now
 	if c.point.Time.IsZero() && c.swept.IsZero() && c.cursor != "" { // the first sweep of a large backend takes many rounds
 		c.graceFrom = now
@@ -312,7 +308,7 @@ func (c *comparer) strayCopies(ctx context.Context, v *fsm.View, names []mbox.Na
 	return stray
 }
 
-func (c *comparer) publish(v *fsm.View, reused Names) {
+func (c *comparer) publish(v *fsm.View, reused supervisor.Names) {
 	found := c.diffs.sum(func(name mbox.Name) bool {
 		e, mapped := v.Get(fsm.MoveRoot(name))
 		return mapped && e.Location.Server() != c.backend
@@ -321,7 +317,7 @@ func (c *comparer) publish(v *fsm.View, reused Names) {
 	found.complete = !c.swept.IsZero()
 	found.verified = found.complete && found.diverged.Count == 0 && (found.oldest.IsZero() || found.oldest.After(c.swept))
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlockAndReport()
 	if found.diverged.Count > c.found.diverged.Count && len(c.progress.seen.Refused) > 0 {
 		c.due = time.Time{} // Cyrus has also dropped the rest of the refused mailbox's batch
 	}
@@ -343,8 +339,8 @@ func (c *comparer) publish(v *fsm.View, reused Names) {
 // must have arrived since, because they bring the changes that show a reused UID. The caller holds the lock.
 func (c *comparer) rulesOutRestore() bool {
 	ahead := 0
-	for _, diff := range c.diffs {
-		if diff.ahead {
+	for _, entry := range c.diffs {
+		if entry.ahead {
 			ahead++
 		}
 	}
@@ -361,65 +357,18 @@ func take(names iter.Seq[mbox.Name], most int) (list []mbox.Name) {
 	return list
 }
 
-// sweep returns the next mailboxes of the backend, and where the sweep continues: "" at the end.
-func (c *comparer) sweep(v *fsm.View) (names []mbox.Name, next mbox.Name) {
-	v.Ascend(c.cursor, func(e mbox.Entry) bool {
-		if len(names) == perRound {
-			next = e.Name
-		} else if c.covers(v, e) {
-			names = append(names, e.Name)
-		}
-		return next == ""
-	})
-	return names, next
-}
-
-func (c *comparer) covers(v *fsm.View, e mbox.Entry) bool {
-	return e.State == mbox.Active && e.Location.Server() == c.backend && !v.InDeletedTree(e.Name)
-}
-
 // queueUnmapped finds the mailboxes on the replica that the map does not have on the backend.
 func (c *comparer) queueUnmapped(ctx context.Context) error {
-	client := c.clients[c.replica]
 	ctx, cancel := context.WithTimeout(ctx, listLimit)
 	defer cancel()
-	naming, err := client.Naming(ctx)
-	if err != nil {
-		return err
-	}
-	listed, err := client.List(ctx, naming)
-	if err != nil {
-		return err
-	}
-	v := c.host.State()
-	expected := func(name mbox.Name) bool {
+	state := sync.OnceValue(c.host.State) // after the listing, which can take minutes
+	names, err := diff.Unexpected(ctx, c.clients[c.replica], func(name mbox.Name) bool {
+		v := state()
 		e, _ := v.Get(name)
 		return e.Location.Server() == c.backend || v.InDeletedTree(name) || c.admin.Namespace().IsDeleted(name) || cyrussync.IsProbe(name)
+	})
+	if err == nil {
+		c.queue = take(slices.Values(names), maxDifferences)
 	}
-	c.queue = nil
-	for ext, presence := range listed {
-		if names := naming.Internal(ext); presence == cyrusadmin.Present && len(c.queue) < maxDifferences && !slices.ContainsFunc(names, expected) {
-			c.queue = append(c.queue, names...)
-		}
-	}
-	return nil
-}
-
-func (c *comparer) positions(ctx context.Context, server mbox.Server, names []mbox.Name) (map[mbox.Name]Position, error) {
-	ctx, cancel := context.WithTimeout(ctx, roundLimit)
-	defer cancel()
-	client := c.clients[server]
-	if client == nil {
-		var err error
-		if client, err = c.admin.Dial(ctx, server); err != nil {
-			return nil, err
-		}
-		c.clients[server] = client
-	}
-	found, err := ReadPositions(ctx, client, names)
-	if err != nil {
-		client.Close()
-		delete(c.clients, server)
-	}
-	return found, err
+	return err
 }

@@ -5,23 +5,25 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/pairs/diff"
+	"murder/cluster/pairs/supervisor"
 	"murder/internal/mbox"
 )
 
-func position(id string, lastUID uint32, modSeq uint64, validity uint32) Position {
-	return Position{identity: id, uniqueID: id, lastUID: lastUID, modSeq: modSeq, validity: validity}
+func position(id string, lastUID uint32, modSeq uint64, validity uint32) diff.Position {
+	return diff.Position{Identity: id, UniqueID: id, LastUID: lastUID, ModSeq: modSeq, Validity: validity}
 }
 
 // countWithoutGaps is countMessages for mailboxes that have a message for each UID.
 func countWithoutGaps(d differences) {
-	for name, diff := range d {
-		diff.count = int(diff.latest.lastUID)
-		d[name] = diff
+	for name, entry := range d {
+		entry.count = int(entry.latest.LastUID)
+		d[name] = entry
 	}
 }
 
 func TestUIDGapsAreNoMessages(t *testing.T) {
-	for replica, want := range map[Position]int{{}: 7, position("a", 50, 1, 1): 7, position("a", 700150, 1, 1): 3} {
+	for replica, want := range map[diff.Position]int{{}: 7, position("a", 50, 1, 1): 7, position("a", 700150, 1, 1): 3} {
 		d := difference{latest: position("a", 700153, 2, 1), replica: replica, count: 7}
 		if got := d.missing(); got != want {
 			t.Errorf("with %+v, %d messages are missing, want %d", replica, got, want)
@@ -29,45 +31,13 @@ func TestUIDGapsAreNoMessages(t *testing.T) {
 	}
 }
 
-func TestMeaningsOfAhead(t *testing.T) {
-	base := position("a", 5, 9, 2)
-	base.crc = 1
-	with := func(change func(*Position)) Position {
-		p := base
-		change(&p)
-		return p
-	}
-
-	type result struct{ equal, reached, changes, mail bool }
-	for name, c := range map[string]struct {
-		p    Position
-		want result
-	}{
-		"an unknown checksum": {with(func(p *Position) { p.crc = 0 }), result{equal: true, reached: true}},
-		"another quota root":  {with(func(p *Position) { p.QuotaRoot = "user.kim" }), result{equal: true, reached: true}},
-		"another checksum":    {with(func(p *Position) { p.crc = 2 }), result{reached: true}},
-		"another ACL":         {with(func(p *Position) { p.acl = "kim\tl\t" }), result{reached: true}},
-		"a new flag":          {position("a", 5, 10, 2), result{reached: true, changes: true}},
-		"a new message":       {position("a", 6, 10, 2), result{reached: true, changes: true, mail: true}},
-		"behind":              {position("a", 4, 8, 2), result{}},
-		"a later namesake":    {position("b", 1, 2, 3), result{mail: true}},
-		"an earlier namesake": {position("b", 9, 20, 1), result{}},
-		"no copy":             {},
-	} {
-		got := result{c.p.Equal(base), c.p.reached(base), c.p.HasChangesBeyond(base), c.p.hasMailBeyond(base)}
-		if got != c.want {
-			t.Errorf("%s: %+v, want %+v", name, got, c.want)
-		}
-	}
-}
-
 func TestDifferences(t *testing.T) {
 	d, at := differences{}, func(second int) time.Time { return time.Unix(1700000000+int64(second), 0) }
-	jane := Names{1, "user.jane", "user.jane"}
+	jane := supervisor.Names{Count: 1, First: "user.jane", Example: "user.jane"}
 	for _, step := range []struct {
 		what             string
 		second, marked   int
-		backend, replica Position
+		backend, replica diff.Position
 		want             comparison
 	}{
 		{"equal", 0, 0, position("a", 5, 9, 1), position("a", 5, 9, 1), comparison{}},
@@ -86,10 +56,10 @@ func TestDifferences(t *testing.T) {
 		{"equal again", 80, 79, position("a", 13, 18, 1), position("a", 13, 18, 1), comparison{}},
 		{"restored to an earlier owner", 80, 79, position("a", 13, 18, 1), position("b", 1, 2, 2), comparison{}},
 		{"who stays", 82, 79, position("a", 13, 18, 1), position("b", 1, 2, 2), comparison{ahead: jane}},
-		{"deleted on both", 82, 81, Position{}, Position{}, comparison{}},
-		{"a deletion is under way", 84, 83, Position{}, position("c", 1, 2, 1), comparison{}},
-		{"it is late", 86, 83, Position{}, position("c", 1, 2, 1), comparison{}},
-		{"it never arrives", 88, 87, Position{}, position("c", 1, 2, 1), comparison{ahead: jane}},
+		{"deleted on both", 82, 81, diff.Position{}, diff.Position{}, comparison{}},
+		{"a deletion is under way", 84, 83, diff.Position{}, position("c", 1, 2, 1), comparison{}},
+		{"it is late", 86, 83, diff.Position{}, position("c", 1, 2, 1), comparison{}},
+		{"it never arrives", 88, 87, diff.Position{}, position("c", 1, 2, 1), comparison{ahead: jane}},
 	} {
 		d.observe("user.jane", step.backend, step.replica, at(step.second), at(step.marked))
 		countWithoutGaps(d)
@@ -97,8 +67,8 @@ func TestDifferences(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", step.what, got, step.want)
 		}
 	}
-	d.observe("user.kim", position("k", 2, 3, 1), Position{}, at(90), at(89))
-	d.observe("user.kim.Sent", position("s", 1, 2, 1), Position{}, at(90), at(89))
+	d.observe("user.kim", position("k", 2, 3, 1), diff.Position{}, at(90), at(89))
+	d.observe("user.kim.Sent", position("s", 1, 2, 1), diff.Position{}, at(90), at(89))
 	countWithoutGaps(d)
 	if got, want := d.sum(func(mbox.Name) bool { return true }), (comparison{users: 1, messages: 3, oldest: at(90), stale: jane}); got != want {
 		t.Errorf("a user whom the replica lacks, and one who has moved away: %+v, want %+v", got, want)
@@ -107,13 +77,13 @@ func TestDifferences(t *testing.T) {
 
 func TestLagText(t *testing.T) {
 	at := time.Unix(1700000000, 0)
-	for want, lag := range map[string]Lag{
+	for want, lag := range map[string]supervisor.Lag{
 		"behind by an unknown amount": {Measured: at, Complete: true},
 		"at most 3s behind":           {Reached: at, Seconds: 3},
 		"at most 1m0s behind, lacking at least 1 message of 1 user":           {Reached: at, Seconds: 60, Users: 1, Messages: 1},
 		"at most 1m0s behind, lacking at least 5 messages of 2 users":         {Reached: at, Seconds: 60, Users: 2, Messages: 5},
-		"behind by an unknown amount, lacking at least 5 messages of 2 users": {Reached: at, Users: 2, Messages: 5, Diverged: Names{Count: 2}},
-		"at most 1s behind, and ahead in 4 mailboxes":                         {Reached: at, Seconds: 1, Ahead: Names{Count: 4}},
+		"behind by an unknown amount, lacking at least 5 messages of 2 users": {Reached: at, Users: 2, Messages: 5, Diverged: supervisor.Names{Count: 2}},
+		"at most 1s behind, and ahead in 4 mailboxes":                         {Reached: at, Seconds: 1, Ahead: supervisor.Names{Count: 4}},
 	} {
 		if got := lag.String(); got != want {
 			t.Errorf("%q, want %q", got, want)
@@ -130,12 +100,12 @@ func TestReusedNames(t *testing.T) {
 	d.observe("user.restored", earlier, later, at, at)
 	d.observe("user.unused", later, position("a", 0, 1, 1), at, at)
 	d.observe("user.recent", later, earlier, at.Add(time.Minute), at)
-	if got, want := d.reused(at.Add(time.Second)), (Names{2, "user.owner, user.reused", "user.owner"}); got != want {
+	if got, want := d.reused(at.Add(time.Second)), (supervisor.Names{Count: 2, First: "user.owner, user.reused", Example: "user.owner"}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
-	reused := Names{1, "user.reused", "user.reused"}
-	for _, lag := range []Lag{{Reused: reused}, {Reused: reused, BackendError: "refused"}, {Reused: reused, ReplicaError: "refused"}} {
-		list := Findings(Facts{Backend: "be1", Replica: "be2", Lag: &lag})
+	reused := supervisor.Names{Count: 1, First: "user.reused", Example: "user.reused"}
+	for _, lag := range []supervisor.Lag{{Reused: reused}, {Reused: reused, BackendError: "refused"}, {Reused: reused, ReplicaError: "refused"}} {
+		list := Findings(Situation{Backend: "be1", Replica: "be2", Lag: &lag})
 		if advised := strings.Contains(list[len(list)-1].Detail, "user.reused"); advised != (lag.BackendError+lag.ReplicaError == "") {
 			t.Errorf("%+v: %+v", lag, list)
 		}
@@ -143,9 +113,9 @@ func TestReusedNames(t *testing.T) {
 }
 
 func TestNoCopyIsAdvisedToAReplicaThatIsAhead(t *testing.T) {
-	ahead := Names{1, "user.ann.Work", "user.ann.Work"}
-	for _, lag := range []Lag{{Ahead: ahead, Diverged: Names{1, "user.ann.Lists", "user.ann.Lists"}}, {Ahead: ahead, Seconds: 3600}} {
-		list := Findings(Facts{Backend: "be1", Replica: "be2", Lag: &lag})
+	ahead := supervisor.Names{Count: 1, First: "user.ann.Work", Example: "user.ann.Work"}
+	for _, lag := range []supervisor.Lag{{Ahead: ahead, Diverged: supervisor.Names{Count: 1, First: "user.ann.Lists", Example: "user.ann.Lists"}}, {Ahead: ahead, Seconds: 3600}} {
+		list := Findings(Situation{Backend: "be1", Replica: "be2", Lag: &lag})
 		if len(list) != 2 || !strings.Contains(list[1].Detail, "is ahead") || strings.Contains(list[0].Next, "sync_client") {
 			t.Errorf("%+v: %+v", lag, list)
 		}

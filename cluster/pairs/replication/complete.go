@@ -3,10 +3,11 @@ package replication
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
+	"murder/cluster/pairs/diff"
+	"murder/cluster/pairs/supervisor"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -21,13 +22,22 @@ const (
 
 // completion is one run of Complete.
 type completion struct {
-	*comparer
-	barrier         func(context.Context) error
-	beforeLargeCopy func() error
-	unsettled       map[mbox.Name]mbox.Name // see Inspector
+	*Monitor
+	reader
+	backend, replica mbox.Server
+	comparison       diff.Comparison
+	beforeLargeCopy  func() error
+	unsettled        map[mbox.Name]mbox.Name // see Inspector
 	// The mailboxes that could not be copied: those whose user's inbox is elsewhere, those that the backend cannot open,
 	// and the others.
 	orphans, unreadable, left []mbox.Name
+}
+
+func (i *Inspector) newCompletion(barrier func(context.Context) error, beforeLargeCopy func() error) *completion {
+	c := &completion{Monitor: i.monitor, reader: i.monitor.newReader(), backend: i.backend, replica: i.replica,
+		beforeLargeCopy: beforeLargeCopy, unsettled: i.unsettled}
+	c.comparison = diff.Comparison{Test: diff.HasChanges, Read: c.readBoth, Wait: barrier}
+	return c
 }
 
 func (c *completion) blocked() []mbox.Name { return slices.Concat(c.orphans, c.unreadable, c.left) }
@@ -39,20 +49,20 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 	if err := i.reconnect(ctx); err != nil {
 		return err
 	}
-	c := completion{comparer: newComparer(&watcher{Monitor: i.monitor, backend: i.backend, replica: i.replica}),
-		barrier: barrier, beforeLargeCopy: beforeLargeCopy, unsettled: i.unsettled}
+	c := i.newCompletion(barrier, beforeLargeCopy)
 	defer c.close()
 	began, markersSince := c.host.Now(), i.lostMarkers(ctx)
 
 	// While one of these remains, the comparison of all others is of no use.
-	err := c.complete(ctx, i.blocked)
-	for more := len(c.blocked()) == 0; err == nil && more; more = c.cursor != "" {
-		var names []mbox.Name
-		names, c.cursor = c.sweep(c.host.State())
-		err = c.complete(ctx, names)
-	}
-	if err != nil {
+	if err := c.complete(ctx, i.blocked); err != nil {
 		return err
+	}
+	if len(c.blocked()) == 0 {
+		for names := range c.sweepAll(c.backend) {
+			if err := c.complete(ctx, names); err != nil {
+				return err
+			}
+		}
 	}
 
 	blocked := c.blocked()
@@ -60,13 +70,13 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 	switch {
 	case len(c.orphans) > 0:
 		return fmt.Errorf("Cyrus replicates no folder whose user has the inbox on another server: %s; "+
-			"see docs/guides/replicas.md#if-a-folder-is-not-with-its-inbox", namesOf(c.orphans).First)
+			"see docs/guides/replicas.md#if-a-folder-is-not-with-its-inbox", supervisor.NamesOf(c.orphans).First)
 	case len(c.unreadable) > 0:
 		return fmt.Errorf("it cannot open %s, so its replica may lack that mail; "+
 			"see docs/guides/replicas.md#if-the-replica-is-running", c.unreadable[0])
 	case len(c.left) > 0:
 		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s; it may have others with their names or unique IDs: "+
-			"see docs/runbooks/failover.md#if-a-name-was-reused", namesOf(c.left).First)
+			"see docs/runbooks/failover.md#if-a-name-was-reused", supervisor.NamesOf(c.left).First)
 	}
 	if err := i.awaitFiles(ctx, began); err != nil {
 		return err
@@ -90,17 +100,8 @@ func (i *Inspector) lostMarkers(ctx context.Context) time.Time {
 	return i.monitor.host.Now()
 }
 
-// shortfall is a mailbox in which the replica lacks something.
-type shortfall struct {
-	want, latest Position // the backend's, when it was first and last read
-	have         Position
-}
-
 func (c *completion) complete(ctx context.Context, names []mbox.Name) error {
-	behind, err := c.findBehind(ctx, names, nil)
-	if err == nil && len(behind) > 0 { // most changes are only on their way
-		behind, err = c.stillBehind(ctx, behind, slices.Collect(maps.Keys(behind)))
-	}
+	behind, err := c.comparison.Run(ctx, names)
 	if err != nil {
 		return err
 	}
@@ -133,10 +134,10 @@ func (c *completion) complete(ctx context.Context, names []mbox.Name) error {
 }
 
 // copyBatches divides mailboxes in their order, and estimates from the UIDs how many messages the replica lacks.
-func copyBatches(behind map[mbox.Name]shortfall, names []mbox.Name) (batches [][]mbox.Name, total int64) {
+func copyBatches(behind diff.Differences, names []mbox.Name) (batches [][]mbox.Name, total int64) {
 	var inBatch int64
 	for _, name := range names {
-		missing := max(0, int64(behind[name].latest.lastUID)-int64(behind[name].have.lastUID))
+		missing := max(0, int64(behind[name].Backend.LastUID)-int64(behind[name].Replica.LastUID))
 		if n := len(batches); n == 0 || len(batches[n-1]) == copyBatch || inBatch+missing > copyMessages {
 			batches, inBatch = append(batches, nil), 0
 		}
@@ -146,59 +147,27 @@ func copyBatches(behind map[mbox.Name]shortfall, names []mbox.Name) (batches [][
 	return batches, total
 }
 
-// findBehind compares the replica with the backend's present state or, if there is one, with its earlier state.
-func (c *completion) findBehind(ctx context.Context, names []mbox.Name, earlier map[mbox.Name]shortfall) (map[mbox.Name]shortfall, error) {
-	atBackend, err := c.positions(ctx, c.backend, names)
-	if err != nil {
-		return nil, &serverError{c.backend, err}
+// readBoth also looks into the mailboxes that the backend omits, which a comparison skips.
+func (c *completion) readBoth(ctx context.Context, names []mbox.Name) (atBackend, atReplica diff.Positions, err error) {
+	if atBackend, err = c.positions(ctx, c.backend, names); err != nil {
+		return nil, nil, &serverError{c.backend, err}
 	}
-	atReplica, err := c.positions(ctx, c.replica, names)
-	if err != nil {
-		return nil, &serverError{c.replica, err}
-	}
-	if err := c.checkOmitted(ctx, names, atBackend, atReplica); err != nil {
-		return nil, err
-	}
-	if err := c.noteUnreadable(ctx, names, atBackend); err != nil {
-		return nil, &serverError{c.backend, err}
+	if atReplica, err = c.positions(ctx, c.replica, names); err != nil {
+		return nil, nil, &serverError{c.replica, err}
 	}
 
-	behind := map[mbox.Name]shortfall{}
-	for name, latest := range atBackend {
-		s := shortfall{want: latest, latest: latest, have: atReplica[name]}
-		before, known := earlier[name]
-		if !known || before.want.identity != latest.identity {
-			before = s
-		}
-
-		s.want = before.want
-		if s.exists() || s.copies().Forked(before.copies()) {
-			behind[name] = s
-		}
+	if err := c.checkOmitted(ctx, c.backend, c.omitted(c.backend, names, atBackend), atReplica, nil); err != nil {
+		return nil, nil, err
 	}
-	return behind, nil
-}
-
-func (s shortfall) exists() bool { return !s.isAheadOf(s.want) && !s.have.reached(s.want) }
-
-func (s shortfall) isAheadOf(p Position) bool {
-	return s.have.identity == p.identity && s.have.hasMailBeyond(p)
-}
-
-func (s shortfall) copies() cyrusadmin.Copies {
-	return cyrusadmin.Copies{Backend: s.latest.messages(), Replica: s.have.messages()}
-}
-
-func (c *completion) stillBehind(ctx context.Context, behind map[mbox.Name]shortfall, names []mbox.Name) (map[mbox.Name]shortfall, error) {
-	if err := c.barrier(ctx); err != nil {
-		return nil, err
+	if err := c.noteUnreadable(ctx, c.omitted(c.backend, names, atBackend)); err != nil {
+		return nil, nil, &serverError{c.backend, err}
 	}
-	return c.findBehind(ctx, names, behind)
+	return atBackend, atReplica, nil
 }
 
 // copyable returns the mailboxes that Cyrus can copy, parents first, and notes the others. Its attempt at one of those could
-// delete the replica's mailbox of that name, or stop all replication (see Position.precedes and strayCopies).
-func (c *completion) copyable(ctx context.Context, behind map[mbox.Name]shortfall) (names []mbox.Name, _ error) {
+// delete the replica's mailbox of that name, or stop all replication (see diff.Position.Precedes and strayCopies).
+func (c *completion) copyable(ctx context.Context, behind diff.Differences) (names []mbox.Name, _ error) {
 	v := c.host.State()
 	deleted, err := c.deletedOnReplica(ctx, behind)
 	if err != nil {
@@ -207,14 +176,14 @@ func (c *completion) copyable(ctx context.Context, behind map[mbox.Name]shortfal
 
 	for name, s := range behind {
 		root, _ := v.Get(fsm.MoveRoot(name))
-		absent := s.have.identity == ""
-		namesake := !absent && s.have.identity != s.want.identity
+		absent := s.Replica.Identity == ""
+		namesake := !absent && s.Replica.Identity != s.Want.Identity
 		switch {
 		case absent && root.Location.Server() != c.backend:
 			c.orphans = append(c.orphans, name)
-		case namesake && s.have.lastUID > 0, deleted[s.want.uniqueID]:
+		case namesake && s.Replica.LastUID > 0, deleted[s.Want.UniqueID]:
 			c.left = append(c.left, name)
-		case s.isAheadOf(s.latest): // that is the backend's loss, and copying could spread it
+		case !namesake && s.Replica.LastUID > s.Backend.LastUID: // that is the backend's loss, and copying could spread it
 			c.left = append(c.left, name)
 		default:
 			names = append(names, name)
@@ -225,11 +194,11 @@ func (c *completion) copyable(ctx context.Context, behind map[mbox.Name]shortfal
 }
 
 // deletedOnReplica returns the unique IDs of those absent mailboxes that the replica has as deleted ones.
-func (c *completion) deletedOnReplica(ctx context.Context, behind map[mbox.Name]shortfall) (map[string]bool, error) {
+func (c *completion) deletedOnReplica(ctx context.Context, behind diff.Differences) (map[string]bool, error) {
 	var ids []string
 	for _, s := range behind {
-		if s.have.identity != s.want.identity {
-			ids = append(ids, s.want.uniqueID)
+		if s.Replica.Identity != s.Want.Identity {
+			ids = append(ids, s.Want.UniqueID)
 		}
 	}
 
@@ -243,22 +212,22 @@ func (c *completion) deletedOnReplica(ctx context.Context, behind map[mbox.Name]
 	return deleted, err
 }
 
-func (c *completion) copy(ctx context.Context, behind map[mbox.Name]shortfall, names []mbox.Name) error {
+func (c *completion) copy(ctx context.Context, behind diff.Differences, names []mbox.Name) error {
 	c.host.Log.Info("copying mailboxes that the replica lacks", "backend", c.backend, "first", names[0], "count", len(names))
 	for _, name := range names {
-		if s := behind[name]; s.have.identity == "" {
-			c.unsettled[name] = s.want.QuotaRoot
+		if s := behind[name]; s.Replica.Identity == "" {
+			c.unsettled[name] = s.Want.QuotaRoot
 		}
 	}
 
-	if w := c.watcherOf(c.backend); w != nil {
+	if w := c.watchers.Of(c.backend); w != nil {
 		w.files.copied.Store(c.host.Now().Unix())
 	}
 	if err := c.clients[c.backend].Touch(ctx, names); err != nil {
 		return &serverError{c.backend, err}
 	}
-	left, err := c.stillBehind(ctx, behind, names)
-	c.left = slices.AppendSeq(c.left, maps.Keys(left))
+	left, err := c.comparison.Recheck(ctx, names, behind)
+	c.left = append(c.left, left.Names()...)
 	return err
 }
 

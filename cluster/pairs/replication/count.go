@@ -10,13 +10,13 @@ import (
 // needsCount reports whether UIDs say nothing about the missing messages. A failover skips UIDs, and in a mailbox that was
 // never copied, most of them can belong to expunged mail.
 func (d difference) needsCount() bool {
-	if d.replica.identity != d.latest.identity {
-		return d.latest.lastUID > 0
+	if d.replica.Identity != d.latest.Identity {
+		return d.latest.LastUID > 0
 	}
 	return d.newUIDs() >= cyrussync.UIDGap
 }
 
-func (d difference) newUIDs() int { return max(int(d.latest.lastUID)-int(d.replica.lastUID), 0) }
+func (d difference) newUIDs() int { return max(int(d.latest.LastUID)-int(d.replica.LastUID), 0) }
 
 // missing returns how many messages the replica is known to lack.
 func (d difference) missing() int {
@@ -43,7 +43,7 @@ func (c *comparer) countMessages(ctx context.Context, names []mbox.Name) {
 
 		var copied uint32
 		all, err := c.clients[c.backend].MessageCount(ctx, name)
-		if err == nil && d.replica.identity == d.latest.identity {
+		if err == nil && d.replica.Identity == d.latest.Identity {
 			copied, err = c.clients[c.replica].MessageCount(ctx, name)
 		}
 		if err == nil {

@@ -9,6 +9,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/service"
 	"murder/internal/mbox"
 )
@@ -105,7 +106,7 @@ func (p *Pair) superseded(markers []string, arrived string) (list []string) {
 }
 
 // restoredAdvice begins with the steps that lose nothing.
-func restoredAdvice(backend, replica mbox.Server) remedy {
+func restoredAdvice(backend, replica mbox.Server) supervisor.Remedy {
 	return remedyOf("restored",
 		admin.Do("stop Cyrus").On(string(backend)).Run("systemctl stop cyrus-imapd"),
 		admin.Do("mount it and start Cyrus").When("if its configdirectory is only unmounted"),
@@ -116,7 +117,7 @@ func restoredAdvice(backend, replica mbox.Server) remedy {
 
 func (w *watcher) recordRestored(restored bool) {
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlockAndReport()
 	if restored == w.lag.Restored {
 		return
 	}

@@ -49,7 +49,7 @@ func (i *Inspector) Fault(ctx context.Context) error {
 		}
 	}
 
-	switch lag := i.monitor.Lag(i.backend); {
+	switch lag := i.monitor.cfg.Pairs.Facts(i.backend).Lag; {
 	case lag == nil:
 	case lag.SpoolError != "":
 		return fmt.Errorf("the spool of %s has failed: %s", i.replica, lag.SpoolError)
@@ -150,7 +150,7 @@ func (i *Inspector) replace(client *cyrusadmin.Client, fault error) error {
 // Markers that were written after a time must have arrived.
 func (i *Inspector) awaitMeasurement(ctx context.Context, after time.Time) error {
 	for patience := time.Now().Add(measuringGrace); ; {
-		lag := i.monitor.Lag(i.backend)
+		lag := i.monitor.cfg.Pairs.Facts(i.backend).Lag
 		if lag != nil && lag.Known() && lag.SpoolError == "" && !lag.Reached.Before(after) {
 			return i.Fault(ctx)
 		}

@@ -124,7 +124,7 @@ func (m *cyrusModel) start(t *testing.T) *Pair {
 		m.with(func() { o.Passed = maps.Clone(m.passed) })
 		return o, nil
 	}
-	h.Register(service.Service{Name: "relay", Calls: []service.Call{service.Handle("replication-observe", service.AnyMember, observe)}})
+	h.Register(service.Service{Name: "relay", Calls: []service.Call{service.Method[struct{}, relay.Observation]{Name: "replication-observe"}.Handle(observe)}})
 
 	p := &Pair{Host: h, Backend: "be1", Replica: "be2", repeats: true,
 		clients: map[mbox.Server]*cyrusadmin.Client{"be1": m.dial(t, "be1"), "be2": m.dial(t, "be2")}}

@@ -1,6 +1,6 @@
 // Package replication observes how far each backend's replica is behind.
 //
-// The leader measures that in two ways (monitor.go). Markers (marker.go) show how much of its sync log Cyrus has processed. A
+// The leader measures that in two ways. Markers (rounds.go, marker.go) show how much of its sync log Cyrus has processed. A
 // comparison of the mailboxes (compare.go) finds what is not in that log. The result is stored as a Point, which a failover reads.
 package replication
 
@@ -8,15 +8,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"murder/cluster/backends"
-	"murder/cluster/backends/health"
 	"murder/cluster/consensus/lead"
 	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -27,8 +26,9 @@ const (
 	roundEvery = 2 * time.Second
 	// idleEvery is the time between the markers of a pair without changes. It must stay well below the lag that an automatic
 	// failover accepts, because an idle backend looks the same as one whose sync_client has just hung.
-	idleEvery  = 3 * roundEvery
-	storeEvery = 10 * time.Second
+	idleEvery   = 3 * roundEvery
+	storeEvery  = 10 * time.Second
+	reportEvery = roundEvery / 8
 	// stalledAfter is how long a marker may take before the mailboxes are compared to find out what is missing.
 	stalledAfter = 5 * time.Second
 	// unmeasuredAfter is when it is a problem that only other nodes reach a backend.
@@ -41,43 +41,36 @@ const (
 type Config struct {
 	Backends *backends.Registry
 	Relay    *relay.Service
-	// Ping is the name of a call without arguments that agents of every release serve.
-	Ping string
-	// LeaderLag returns the result of Monitor.Lag on the leader.
-	LeaderLag func(context.Context, mbox.Server) *Lag
+	Pairs    *supervisor.Supervisor
+	// Ping makes a call that agents of every release serve.
+	Ping func(context.Context, fsm.Node) error
 }
 
 // Monitor measures all replicas while its node leads.
 type Monitor struct {
-	host  *service.Host
-	cfg   Config
-	admin backends.Admin
-	term  atomic.Pointer[term] // nil unless this node leads
+	host     *service.Host
+	cfg      Config
+	admin    backends.Admin
+	watchers supervisor.Worker[watcher]
+	urgent   chan struct{} // the points should be stored now
 }
 
 // Register adds the monitor to a node that is being opened.
 func (m *Monitor) Register(h *service.Host, cfg Config) {
-	m.host, m.cfg, m.admin = h, cfg, cfg.Backends.Admin(backends.ReachFenced)
-	h.Register(service.Service{Name: "replication-lag", Lead: m.lead, Describe: m.describe})
-}
+	m.host, m.cfg, m.admin, m.urgent = h, cfg, cfg.Backends.Admin(backends.ReachFenced), make(chan struct{}, 1)
+	h.Register(service.Service{Name: "replication-lag", Lead: m.storePoints, Describe: m.describe})
+	h.Register(service.Service{Name: "replication-names", Lead: m.watchNames})
 
-// Leads reports whether this node is the one that measures.
-func (m *Monitor) Leads() bool { return m.term.Load() != nil }
-
-// term holds the measurements of one leader.
-type term struct {
-	mu       sync.Mutex
-	watchers map[mbox.Server]*watcher // by backend
-	urgent   chan struct{}            // a point should be stored now
+	m.watchers.Needed = func(_ *fsm.View, roles supervisor.Roles) bool { return roles.Replica != "" }
+	m.watchers.Start, m.watchers.Forget = m.watch, func(f *supervisor.Facts) { f.Lag = nil }
+	m.watchers.Register(cfg.Pairs)
 }
 
 // watcher measures one backend's replica.
 type watcher struct {
 	*Monitor
 	backend, replica mbox.Server
-	endpoint         fsm.Endpoint // of the replica
-	stop             context.CancelFunc
-	urgent           chan<- struct{}
+	report           func(func(*supervisor.Facts))
 	pace             pace
 	hurry            chan struct{} // ends the pause between two rounds of the first sweep
 	spoolBack        atomic.Bool   // since the last comparison began; it may have been restored from a backup
@@ -87,7 +80,7 @@ type watcher struct {
 	marked  time.Time // the point of the last markers, whatever the comparison says; at first, when the watcher began
 	skipped time.Time // the last round that needed no markers
 	found   comparison
-	lag     Lag // only its errors, its route and Restored
+	lag     supervisor.Lag // only its errors, its route and Restored
 
 	files     fileCheck
 	closure   closure
@@ -95,58 +88,30 @@ type watcher struct {
 	graceFrom time.Time // see measuringGrace
 }
 
-func (m *Monitor) lead(ctx context.Context, _ *lead.Term) {
-	t := &term{watchers: map[mbox.Server]*watcher{}, urgent: make(chan struct{}, 1)}
-	m.term.Store(t)
-	defer m.term.Store(nil)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { m.storePoints(ctx, t) })
-	wg.Go(func() { m.watchNames(ctx, t) })
-	for sleep.For(ctx, roundEvery/4) {
-		v := m.host.State()
-		t.mu.Lock()
-		for backend, w := range t.watchers {
-			if v.Pair(w.replica).Primary() != backend || v.Endpoint(w.replica) != w.endpoint {
-				w.stop()
-				delete(t.watchers, backend)
-			}
-		}
-		for backend, replica := range v.Replicas {
-			if t.watchers[backend] == nil {
-				t.watchers[backend] = m.watch(ctx, &wg, t, backend, replica)
-			}
-		}
-		t.mu.Unlock()
-	}
-}
-
-func (m *Monitor) watch(ctx context.Context, wg *sync.WaitGroup, t *term, backend, replica mbox.Server) *watcher {
-	ctx, stop := context.WithCancel(ctx)
+func (m *Monitor) watch(a *supervisor.Assignment) *watcher {
+	backend, replica := a.Backend, a.Replica
 	point, now := Last(m.host.State(), backend, replica), m.host.Now()
 	point.Settled = cmp.Or(point.Settled, cmp.Or(point.Time, now).Add(-settleTime))
 	point.Unchecked = point.Unchecked || now.Sub(point.Seen) > MaxUnobserved // long enough for a reboot
-	w := &watcher{Monitor: m, backend: backend, replica: replica, stop: stop, urgent: t.urgent, endpoint: m.host.State().Endpoint(replica),
+	w := &watcher{Monitor: m, backend: backend, replica: replica, report: a.Report,
 		point: point, marked: now, graceFrom: now, progress: newProgress(point, now), closure: closure{point.Closed, point.Seen}}
 	w.pace.namesChanged = make(chan struct{}, 1)
 	w.hurry = make(chan struct{}, 1)
 
-	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress, w.watchSpools, w.watchFiles} {
-		wg.Go(func() { task(ctx) })
-	}
+	a.Go(w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress, w.watchSpools, w.watchFiles, w.keepReporting)
 	return w
 }
 
-func (m *Monitor) storePoints(ctx context.Context, t *term) {
+func (m *Monitor) storePoints(ctx context.Context, _ *lead.Term) {
 	for tick := time.Tick(storeEvery); ; {
 		select {
 		case <-tick:
-		case <-t.urgent:
+		case <-m.urgent:
 		case <-ctx.Done():
 			return
 		}
 		err := Store(ctx, m.host, func(backend, replica mbox.Server) (Point, bool) {
-			w := t.watcher(backend)
+			w := m.watchers.Of(backend)
 			if w == nil || w.replica != replica {
 				return Point{}, false
 			}
@@ -162,7 +127,7 @@ func (m *Monitor) storePoints(ctx context.Context, t *term) {
 // was restored.
 func (m *Monitor) AwaitStored(ctx context.Context, backend mbox.Server) error {
 	errUnstored := errors.New("the leader cannot store how far its replica has come")
-	w := m.watcherOf(backend)
+	w := m.watchers.Of(backend)
 	if w == nil {
 		return errUnstored
 	}
@@ -183,34 +148,25 @@ func (m *Monitor) AwaitStored(ctx context.Context, backend mbox.Server) error {
 	}
 }
 
-// watcherOf returns nil unless this node leads and measures the backend.
-func (m *Monitor) watcherOf(backend mbox.Server) *watcher {
-	if t := m.term.Load(); t != nil {
-		return t.watcher(backend)
-	}
-	return nil
-}
-
-func (t *term) watcher(backend mbox.Server) *watcher {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.watchers[backend]
-}
-
-// Lag returns the last measurement of a backend's replica. It is nil if there is none, and on all nodes but the leader.
-func (m *Monitor) Lag(backend mbox.Server) *Lag {
-	w := m.watcherOf(backend)
-	if w == nil {
-		return nil
-	}
-	return w.measurement()
-}
-
-func (w *watcher) measurement() *Lag {
-	w.mu.Lock()
+// unlockAndReport ends a change of the watcher's state. Reporting under the lock keeps the results in order.
+func (w *watcher) unlockAndReport() {
 	defer w.mu.Unlock()
+	lag := w.measurement()
+	w.report(func(f *supervisor.Facts) { f.Lag = lag })
+}
+
+// keepReporting covers what changes with time alone, such as the end of a grace period.
+func (w *watcher) keepReporting(ctx context.Context) {
+	for sleep.For(ctx, reportEvery) {
+		w.mu.Lock()
+		w.unlockAndReport()
+	}
+}
+
+// measurement is nil until the servers have been tried. The caller holds the lock.
+func (w *watcher) measurement() *supervisor.Lag {
 	l, since := w.lag, w.point.Time
-	if w.point.Seen.IsZero() && l == (Lag{}) {
+	if w.point.Seen.IsZero() && l == (supervisor.Lag{}) {
 		return nil
 	}
 	if since.IsZero() {
@@ -225,7 +181,7 @@ func (w *watcher) measurement() *Lag {
 		l.Reached = time.Time{}
 	}
 	l.Seconds = secondsBetween(since, l.Measured)
-	l.measuring = !w.point.Diverged && w.host.Now().Sub(w.graceFrom) < measuringGrace
+	l.Measuring = !w.point.Diverged && w.host.Now().Sub(w.graceFrom) < measuringGrace
 	w.judgeProgress(&l)
 	return &l
 }
@@ -235,162 +191,3 @@ func (w *watcher) paused() bool { return w.host.State().Fenced(w.backend) }
 
 // storeSoon has the point stored without waiting for the next tick.
 func (w *watcher) storeSoon() { signal(w.urgent) }
-
-func (w *watcher) sendMarkers(ctx context.Context) {
-	pair := &Pair{Host: w.host, Admin: w.admin, Backend: w.backend, Replica: w.replica, repeats: true}
-	defer pair.Close()
-	pair.Waiting = func() {
-		if w.paused() {
-			w.storeSoon()
-		}
-		w.recordRestored(pair.restored)
-		w.responded(nil)
-	}
-	for prompt := false; ctx.Err() == nil; prompt = w.pace.await(ctx) {
-		if w.paused() {
-			w.storeSoon()
-			continue
-		}
-		if !prompt && w.skipRound() {
-			w.responded(pair.ping(ctx))
-			continue
-		}
-
-		point, err := pair.Sync(ctx)
-		w.recordRestored(pair.restored)
-		w.responded(err)
-		if err == nil {
-			w.arrived(w.beforeLostReuse(ctx, point), pair.Route(ctx))
-		} else {
-			w.recheckReplica(ctx)
-		}
-	}
-}
-
-// skipRound reports whether this round needs no markers. Its time then counts toward the lag, but not as a delay.
-func (w *watcher) skipRound() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	now := w.host.Now()
-	if w.needsMarkers(now) {
-		return false
-	}
-	w.skipped, w.progress.awaited = now, now
-	return true
-}
-
-// needsMarkers decides by what the relays see, which includes mail that bypasses the frontends. The caller holds the lock.
-func (w *watcher) needsMarkers(now time.Time) bool {
-	seen := w.progress.seen
-	settled := w.lag.responds() && !w.lag.Restored && w.point.Time.Equal(w.marked) && w.found.users == 0
-	// An idle sync_client reconnects only when it has something to send (sync_client.c, do_daemon_work).
-	connected := !seen.Partial && seen.Refusal == "" && (seen.Sessions > 0 || !w.point.Relayed)
-	return !settled || !connected || seen.Busy || now.Sub(w.marked) >= idleEvery
-}
-
-// watchUnmeasured lets the lag grow while the leader cannot write markers on a backend that is running: it still takes mail.
-// A contact is reported after unmeasuredAfter, and counts after MaxUnobserved. The queries before that make each node probe,
-// so none reports a dead backend as reached.
-func (w *watcher) watchUnmeasured(ctx context.Context) {
-	for sleep.For(ctx, roundEvery) {
-		w.mu.Lock()
-		unmeasured := w.lag.BackendError != "" && !w.point.Seen.IsZero()
-		w.mu.Unlock()
-		var contacts []health.Contact
-		if unmeasured && !w.paused() {
-			contacts, _ = w.cfg.Backends.Health.Contacts(ctx, w.backend)
-		}
-		i := slices.IndexFunc(contacts, func(c health.Contact) bool { return c.Reached })
-		w.mu.Lock()
-		now := w.host.Now()
-		unobserved := now.Sub(w.point.Seen)
-		if i < 0 {
-			w.lag.reachedBy = ""
-		} else if unobserved > unmeasuredAfter {
-			w.lag.reachedBy = contacts[i].Node
-		}
-		if i >= 0 && unobserved > MaxUnobserved {
-			w.point.Seen = now
-			w.storeSoon()
-		}
-		w.mu.Unlock()
-	}
-}
-
-// recheckReplica ends a replica's outage while its backend is down. No markers reach it then, and its state decides about a failover.
-func (w *watcher) recheckReplica(ctx context.Context) {
-	w.mu.Lock()
-	both := w.lag.BackendError != "" && w.lag.ReplicaError != ""
-	w.mu.Unlock()
-	if !both {
-		return
-	}
-	c, err := w.admin.Dial(ctx, w.replica)
-	if err != nil {
-		return
-	}
-	c.Close()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.lag.ReplicaError = ""
-}
-
-// responded records which of the servers has responded.
-func (w *watcher) responded(err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	failure, failed := errors.AsType[*serverError](err)
-	before := w.lag
-	switch {
-	case err != nil && !failed && !errors.Is(err, relay.ErrRestored):
-		return
-	case failed && failure.Server == w.backend:
-		w.lag.BackendError, w.point.Interrupted = failure.Err.Error(), true
-		w.spoolBack.Store(true)
-	case failed:
-		w.lag.BackendError, w.lag.ReplicaError = "", failure.Err.Error()
-	default:
-		w.lag.BackendError, w.lag.ReplicaError = "", ""
-	}
-	if failed {
-		w.suspectRestart()
-	}
-	if w.lag.BackendError == "" && !w.paused() {
-		w.point.Seen = w.host.Now()
-	}
-	if !before.responds() && w.lag.responds() {
-		w.graceFrom = w.host.Now()
-	}
-	if before.BackendError == "" && w.lag.BackendError != "" || before.ReplicaError == "" && w.lag.ReplicaError != "" {
-		w.storeSoon()
-	}
-}
-
-// arrived advances the point, unless the comparison contradicts the markers. They cover only what was logged, so the first point
-// needs a full comparison.
-func (w *watcher) arrived(p Point, route string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.paused() {
-		return
-	}
-	before := w.point
-	w.marked, w.progress.awaited = p.Time, p.Seen
-	if route != "" {
-		w.lag.Route, w.point.Relayed = route, route == RouteRelay
-	}
-	if w.found.verified || !before.Time.IsZero() && !before.Diverged {
-		w.point.Index, w.point.Time = p.Index, p.Time
-	}
-	w.settle()
-	if before.Relayed != w.point.Relayed || w.point.Time.Sub(before.Time) > storeEvery { // the first point, or one after an outage
-		w.storeSoon()
-	}
-}
-
-func (w *watcher) stalled() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	now := w.host.Now()
-	return min(now.Sub(w.marked), now.Sub(w.skipped)) > stalledAfter
-}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"murder/cluster/consensus/commit"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -30,6 +31,10 @@ func newMonitor(t *testing.T) *Monitor {
 	return &Monitor{host: h}
 }
 
+func newWatcher(m *Monitor, stored Point) *watcher {
+	return &watcher{Monitor: m, backend: "be1", replica: "be2", point: stored, report: func(func(*supervisor.Facts)) {}}
+}
+
 func wantSuccess(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -41,12 +46,12 @@ func wantSuccess(t *testing.T, err error) {
 func TestDivergenceOutlastsTheLeader(t *testing.T) {
 	s, now := newMonitor(t), time.Unix(1700000000, 0)
 	elect := func() *comparer {
-		return newComparer(&watcher{Monitor: s, backend: "be1", replica: "be2", point: Last(s.host.State(), "be1", "be2")})
+		return newComparer(newWatcher(s, Last(s.host.State(), "be1", "be2")))
 	}
 	round := func(c *comparer, what string, known bool) {
 		t.Helper()
 		now = now.Add(time.Minute)
-		c.publish(s.host.State(), Names{})
+		c.publish(s.host.State(), supervisor.Names{})
 		c.arrived(Point{Index: 1, Time: now}, RouteRelay)
 		wantSuccess(t, Store(t.Context(), s.host, func(_, _ mbox.Server) (Point, bool) { return c.point, true }))
 		if lag := c.measurement(); lag.Known() != known || c.point.Time.Equal(now) != known {
@@ -81,8 +86,8 @@ func TestWhenMarkersAreSent(t *testing.T) {
 	} {
 		m, now := newMonitor(t), time.Unix(1e9, 0)
 		m.host.Now = func() time.Time { return now }
-		w := &watcher{Monitor: m, backend: "be1", replica: "be2", marked: now, point: Point{Time: now, Relayed: true}}
-		w.progress.seen.Sessions = 1
+		w := newWatcher(m, Point{Time: now, Relayed: true})
+		w.marked, w.progress.seen.Sessions = now, 1
 		c.change(w)
 
 		sent := 0

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -41,12 +42,12 @@ type Point struct {
 }
 
 // Lag returns the measurement that the point records, or nil if it has none.
-func (p Point) Lag() *Lag {
+func (p Point) Lag() *supervisor.Lag {
 	if p.Seen.IsZero() {
 		return nil
 	}
 
-	l := &Lag{Measured: p.Seen, Users: p.Users, Messages: p.Messages}
+	l := &supervisor.Lag{Measured: p.Seen, Users: p.Users, Messages: p.Messages}
 	if !p.Time.IsZero() && !p.Diverged {
 		l.Reached, l.Seconds = p.Time, secondsBetween(p.Time, p.Seen)
 	}
@@ -151,4 +152,9 @@ func Store(ctx context.Context, h *service.Host, latest func(backend, replica mb
 		}
 	}
 	return h.Propose(ctx, set)
+}
+
+// secondsBetween rounds up, because a lag is an upper bound.
+func secondsBetween(from, to time.Time) int {
+	return int((max(to.Sub(from), 0) + time.Second - 1) / time.Second)
 }

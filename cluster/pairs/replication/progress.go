@@ -2,12 +2,12 @@ package replication
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -17,7 +17,7 @@ import (
 // busyWindow is how old the activity behind relay.Observation.Busy can be.
 const busyWindow = 10 * time.Second
 
-// progress is a watcher's record of the signs that replication works. stop.go judges them.
+// progress is a watcher's record of the signs that replication works. has_stopped.go judges them.
 type progress struct {
 	awaited      time.Time // since when markers are awaited from servers that both respond
 	active       time.Time // when a relay or the comparison last saw other changes arrive
@@ -81,7 +81,7 @@ func (w *watcher) watchProgress(ctx context.Context) {
 		if w.paused() || w.lag.BackendError != "" || w.lag.ReplicaError != "" { // Cyrus gets time to reconnect afterwards
 			w.progress.awaited = now
 		}
-		w.mu.Unlock()
+		w.unlockAndReport()
 	}
 }
 
@@ -97,7 +97,7 @@ func (m *Monitor) agentDown(ctx context.Context, id string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
 	defer cancel()
-	return m.host.Call(ctx, agent.ID, agent.Address, m.cfg.Ping, nil, nil) != nil
+	return m.cfg.Ping(ctx, agent) != nil
 }
 
 // unresponsiveReplicaAgent returns the replica's agent if that can explain why a connected Cyrus makes no progress.
@@ -116,11 +116,11 @@ func (w *watcher) unresponsiveReplicaAgent(ctx context.Context, seen relay.Obser
 }
 
 // judgeProgress adds to a measurement whether replication has stopped. The caller holds the lock.
-func (w *watcher) judgeProgress(l *Lag) {
+func (w *watcher) judgeProgress(l *supervisor.Lag) {
 	e := w.progress.evidence(l.Route == RouteDirect || bypassesRelays(w.point), w.host.Now())
-	l.agentless = l.Route == RouteRelay && e.seen.Relay != "" && e.seen.Agent == ""
+	l.Agentless = l.Route == RouteRelay && e.seen.Relay != "" && e.seen.Agent == ""
 
-	if l.Restored && !w.paused() && l.responds() && !e.direct {
+	if l.Restored && !w.paused() && l.Responds() && !e.direct {
 		l.Stopped = relay.ErrRestored.Error()
 		return
 	}
@@ -129,27 +129,21 @@ func (w *watcher) judgeProgress(l *Lag) {
 	if c == notStopped || w.paused() || l.BackendError != "" || l.ReplicaError != "" {
 		return
 	}
-	l.RelayError, l.stuck = e.seen.Refusal, e.seen.Stuck
+	l.RelayError, l.Stuck = e.seen.Refusal, e.seen.Stuck
 	why, next := e.explain(c, string(w.backend))
-	if l.backendSpool.reason != "" {
-		why, next = l.backendSpool.reason, remedyOf("backend-spool", admin.Do(l.backendSpool.remedy))
+	if l.BackendSpool.Reason != "" {
+		why, next = l.BackendSpool.Reason, remedyOf("backend-spool", admin.Do(l.BackendSpool.Remedy))
 	} else if l.SpoolError != "" {
-		why, next = "the replica's spool is failing", remedyOf("replica-spool", admin.Do(l.spoolRemedy))
+		why, next = "the replica's spool is failing", remedyOf("replica-spool", admin.Do(l.SpoolRemedy))
 	}
-	l.Stopped, l.remedy = why, &next
+	l.Stopped, l.Remedy = why, &next
 }
 
 func bypassesRelays(p Point) bool { return !p.Time.IsZero() && !p.Relayed }
 
 // describe names, on the leader, the lost coordinators without which every pair is known to replicate.
 func (m *Monitor) describe(status *admin.NodeStatus) {
-	t := m.term.Load()
-	if t == nil {
-		return
-	}
-	t.mu.Lock()
-	watchers := slices.Collect(maps.Values(t.watchers))
-	t.mu.Unlock()
+	watchers := slices.Collect(m.watchers.All)
 	if len(watchers) == 0 {
 		return
 	}

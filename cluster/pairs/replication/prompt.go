@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"murder/cluster/consensus/lead"
 	"murder/internal/mbox"
 	"murder/internal/sleep"
 )
@@ -17,7 +18,7 @@ import (
 const maxPromptRounds = 50
 
 // watchNames tells the watchers when their backend gains or loses a name.
-func (m *Monitor) watchNames(ctx context.Context, t *term) {
+func (m *Monitor) watchNames(ctx context.Context, _ *lead.Term) {
 	for index := m.host.State().Index(); ctx.Err() == nil; {
 		changes, next, err := m.host.Changes(ctx, index)
 		if err != nil { // the regular rounds cover what is skipped
@@ -30,7 +31,7 @@ func (m *Monitor) watchNames(ctx context.Context, t *term) {
 			if c.Old != "" && c.State == mbox.Active {
 				continue
 			}
-			if w := t.watcher(cmp.Or(c.Location, c.Old).Server()); w != nil {
+			if w := m.watchers.Of(cmp.Or(c.Location, c.Old).Server()); w != nil {
 				signal(w.pace.namesChanged)
 			}
 		}

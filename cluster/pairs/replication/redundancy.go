@@ -3,10 +3,10 @@ package replication
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/pairs/supervisor"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -24,10 +24,10 @@ const (
 	measuringGrace = roundLimit + 15*time.Second
 )
 
-// Facts is what decides whether a backend that serves users has a working replica.
-type Facts struct {
+// Situation is what decides whether a backend that serves users has a working replica.
+type Situation struct {
 	Backend, Replica mbox.Server
-	Lag              *Lag // nil until the leader has tried the servers
+	Lag              *supervisor.Lag // nil until the leader has tried the servers
 	Sync             fsm.SyncMode
 
 	// Predecessor is the server whose failover has left the backend without a replica, and PredecessorPair its role now.
@@ -36,34 +36,26 @@ type Facts struct {
 	Rejoining       bool // a return of it is under way
 }
 
-// Redundancy is the verdict on Facts. It is zero for a backend that is not meant to have a replica.
+// Redundancy is the verdict on a Situation. It is zero for a backend that is not meant to have a replica.
 type Redundancy struct {
 	State  string
 	Reason string // why it is lost
 
-	next     remedy
+	next     supervisor.Remedy
 	causedBy mbox.Server
 	urgency  string
 }
 
-// remedy is the verdict of a finding, with its steps.
-type remedy struct {
-	verdict string
-	steps   []admin.Step
+func remedyOf(verdict string, steps ...admin.Step) supervisor.Remedy {
+	return supervisor.Remedy{Verdict: verdict, Steps: steps}
 }
 
-func remedyOf(verdict string, steps ...admin.Step) remedy { return remedy{verdict, steps} }
-
-func (r remedy) and(steps ...admin.Step) remedy {
-	return remedy{r.verdict, slices.Concat(r.steps, steps)}
-}
-
-func lost(next remedy, format string, args ...any) Redundancy {
+func lost(next supervisor.Remedy, format string, args ...any) Redundancy {
 	return Redundancy{State: RedundancyLost, Reason: fmt.Sprintf(format, args...), next: next}
 }
 
 // Judge decides whether a backend has a working replica. Findings, statuses and metrics all report its result.
-func Judge(f Facts) Redundancy {
+func Judge(f Situation) Redundancy {
 	switch {
 	case f.Replica == "" && f.Predecessor == "":
 		return Redundancy{}
@@ -75,18 +67,18 @@ func Judge(f Facts) Redundancy {
 	return f.judgeLag()
 }
 
-func (f Facts) replacementAdvice() remedy {
+func (f Situation) replacementAdvice() supervisor.Remedy {
 	waive := admin.When(admin.IfNeedsNoReplica, waiverSteps(f.Backend, f.Sync))
 	replace := admin.When(admin.IfLost, admin.NewReplicaSteps(f.Predecessor, f.Backend))
 	switch {
 	case f.PredecessorPair.Replacement() != f.Backend:
-		return remedyOf("none", admin.NewReplicaSteps("NAME", f.Backend)...).and(waive...)
+		return remedyOf("none", admin.NewReplicaSteps("NAME", f.Backend)...).And(waive...)
 	case f.Rejoining:
 		watch := admin.Do("see what the return of " + string(f.Predecessor) + " waits for").
 			Run("murderctl backend replica list")
-		return remedyOf("rejoining", watch).and(replace...)
+		return remedyOf("rejoining", watch).And(replace...)
 	}
-	return remedyOf("failed-over", admin.Run(admin.Suggest("backend return", f.Predecessor, "--rejoin"))).and(replace...).and(waive...)
+	return remedyOf("failed-over", admin.Run(admin.Suggest("backend return", f.Predecessor, "--rejoin"))).And(replace...).And(waive...)
 }
 
 // waiverSteps record that a backend needs no replica. Its mode would outlast the replica, and can defer all mail.
@@ -98,7 +90,7 @@ func waiverSteps(backend mbox.Server, mode fsm.SyncMode) []admin.Step {
 	return []admin.Step{admin.Run(admin.Suggest("backend replica sync", backend) + " off"), remove}
 }
 
-func (f Facts) judgeLag() (r Redundancy) {
+func (f Situation) judgeLag() (r Redundancy) {
 	lag, check := f.Lag, admin.Run(admin.Suggest("backend check", f.Backend))
 	unmeasured := remedyOf("unmeasured", check, admin.Do("check the network between the coordinators and the backend"))
 	current := lag.Known() && time.Duration(lag.Seconds)*time.Second < tolerableLag
@@ -106,46 +98,46 @@ func (f Facts) judgeLag() (r Redundancy) {
 	switch {
 	case lag.ReplicaError != "":
 		replace := admin.When(admin.IfLost, admin.NewReplicaSteps(f.Replica, f.Backend))
-		r = lost(remedyOf("unreadable", admin.Run(admin.Suggest("backend check", f.Replica))).and(replace...),
+		r = lost(remedyOf("unreadable", admin.Run(admin.Suggest("backend check", f.Replica))).And(replace...),
 			"its replica %s cannot be read: %s", f.Replica, lag.ReplicaError)
 		r.causedBy = f.Replica
 	case lag.SpoolError != "": // before the cases that it causes, whose advice would write to that spool
-		r = lost(remedyOf("replica-spool", admin.Do(lag.spoolRemedy)), "the spool of %s is failing: %s", f.Replica, lag.SpoolError)
+		r = lost(remedyOf("replica-spool", admin.Do(lag.SpoolRemedy)), "the spool of %s is failing: %s", f.Replica, lag.SpoolError)
 		r.urgency = admin.UrgencyNow // no causedBy: the replica's own finding lacks the reply that the relay has seen
 	case lag.Restored:
 		r = lost(restoredAdvice(f.Backend, f.Replica), "it has older data than its replica %s, as after a restore from a backup", f.Replica)
 		r.urgency = admin.UrgencyNow
-	case lag.BackendError != "" && lag.reachedBy != "":
-		r = lost(unmeasured, "%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError)
-	case lag.BackendError != "" && !current && !lag.measuring:
+	case lag.BackendError != "" && lag.ReachedBy != "":
+		r = lost(unmeasured, "%s still reaches it, but the leader cannot measure its replication: %s", lag.ReachedBy, lag.BackendError)
+	case lag.BackendError != "" && !current && !lag.Measuring:
 		r = lost(unmeasured, "its replica %s was %s, and the leader cannot read the backend: %s", f.Replica, lag, lag.BackendError)
 		r.causedBy = f.Backend
 	case lag.Stopped != "":
-		next := cmp.Or(lag.remedy, &remedy{verdict: "stopped"}) // only the leader knows the remedy
-		r = lost(lag.unlessAhead(next.and(check.When("afterwards"))), "its replication to %s has stopped: %s", f.Replica, lag.Stopped)
+		next := cmp.Or(lag.Remedy, &supervisor.Remedy{Verdict: "stopped"}) // only the leader knows the remedy
+		r = lost(unlessAhead(lag, next.And(check.When("afterwards"))), "its replication to %s has stopped: %s", f.Replica, lag.Stopped)
 		r.urgency = admin.UrgencyNow
-		if lag.backendSpool.reason != "" {
+		if lag.BackendSpool.Reason != "" {
 			r.causedBy = f.Backend
-		} else if next.verdict == "relay-refuses" { // a relay notices a silent replica before the leader does
+		} else if next.Verdict == "relay-refuses" { // a relay notices a silent replica before the leader does
 			r.causedBy = f.Replica
 		}
 	case lag.Diverged.Count > 0:
 		next := remedyOf("diverged", admin.Do("copy them").On(string(f.Backend)).Run(copyAll))
-		r = lost(lag.unlessAhead(next),
+		r = lost(unlessAhead(lag, next),
 			"its replica %s is behind in %s, although the sync log has been processed: %s", f.Replica, admin.Count(lag.Diverged.Count, "mailbox"), lag.Diverged.First)
 	case current:
 		r.State = RedundancyOK
-	case lag.measuring:
+	case lag.Measuring:
 		r.State = RedundancyMeasuring
 	case !lag.Known():
 		r = lost(remedyOf("unknown-lag", check), "its replica %s is %s", f.Replica, lag)
 	default:
-		r = lost(lag.unlessAhead(remedyOf("behind", checkClient(string(f.Backend)))), "its replica %s is %s", f.Replica, lag)
+		r = lost(unlessAhead(lag, remedyOf("behind", checkClient(string(f.Backend)))), "its replica %s is %s", f.Replica, lag)
 	}
 	return r
 }
 
-func (l Lag) unlessAhead(next remedy) remedy {
+func unlessAhead(l *supervisor.Lag, next supervisor.Remedy) supervisor.Remedy {
 	if l.Ahead.Count > 0 {
 		return remedyOf("also-ahead", admin.Do("first resolve the mailboxes in which it is ahead: copying would delete their mail"))
 	}

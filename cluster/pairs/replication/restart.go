@@ -64,7 +64,7 @@ func (w *watcher) settle() {
 }
 
 // mayCheck needs the lock too. The relay refuses a restored backend, and so does the repair.
-func (w *watcher) mayCheck() bool { return w.lag.responds() && !w.lag.Restored && !w.paused() }
+func (w *watcher) mayCheck() bool { return w.lag.Responds() && !w.lag.Restored && !w.paused() }
 
 func (w *watcher) watchFiles(ctx context.Context) {
 	for pause := time.Duration(0); sleep.For(ctx, pause); {
@@ -89,7 +89,7 @@ func (w *watcher) watchFiles(ctx context.Context) {
 
 func (w *watcher) recordCheck(check context.Context, err error) {
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlockAndReport()
 	if check.Err() != nil { // it must be repeated
 		return
 	}
@@ -112,7 +112,7 @@ func (w *watcher) checkFiles(ctx context.Context, since time.Time) error {
 		suspects[server] = restarted || !known
 		w.mu.Lock()
 		w.point.Unchecked = w.point.Unchecked || restarted
-		w.mu.Unlock()
+		w.unlockAndReport()
 	}
 	if !suspects[w.backend] && !suspects[w.replica] {
 		return nil
@@ -123,9 +123,7 @@ func (w *watcher) checkFiles(ctx context.Context, since time.Time) error {
 		return err
 	}
 	defer pair.Close()
-	for c, more := newComparer(w), true; more; more = c.cursor != "" {
-		var names []mbox.Name
-		names, c.cursor = c.sweep(w.host.State())
+	for names := range w.sweepAll(w.backend) {
 		lost := map[mbox.Name]cyrussync.LostFiles{}
 		for _, client := range []*cyrusadmin.Client{pair.Source, pair.Target} {
 			if err == nil && suspects[client.Conn().Server] {
@@ -207,7 +205,7 @@ func (w *watcher) repair(ctx context.Context, pair *cyrussync.Pair, name mbox.Na
 // awaitFiles returns nil when each restart before a time has been noticed, and followed by a check.
 func (i *Inspector) awaitFiles(ctx context.Context, after time.Time) error {
 	for began := time.Now(); sleep.For(ctx, roundEvery/20); {
-		w := i.monitor.watcherOf(i.backend)
+		w := i.monitor.watchers.Of(i.backend)
 		if w == nil {
 			continue
 		}

@@ -13,7 +13,7 @@ func TestMailSettlesAfterItHasArrived(t *testing.T) {
 	m, start := newMonitor(t), time.Unix(1e9, 0)
 	now := start.Add(time.Hour)
 	m.host.Now = func() time.Time { return now }
-	w := &watcher{Monitor: m, backend: "be1", replica: "be2", point: Point{Time: start, Settled: start}}
+	w := newWatcher(m, Point{Time: start, Settled: start})
 	arrives := func(after time.Duration, want time.Time) {
 		t.Helper()
 		now = now.Add(after)
@@ -44,7 +44,7 @@ func TestMailSettlesWhileAMailboxDiffers(t *testing.T) {
 	m, start := newMonitor(t), time.Unix(1e9, 0)
 	now := start
 	m.host.Now = func() time.Time { return now }
-	w := &watcher{Monitor: m, backend: "be1", replica: "be2", point: Point{Time: start, Settled: start, Diverged: true}}
+	w := newWatcher(m, Point{Time: start, Settled: start, Diverged: true})
 
 	for range 3 {
 		now = now.Add(time.Hour)

@@ -27,7 +27,7 @@ func (w *watcher) beforeLostReuse(ctx context.Context, p Point) Point {
 
 // hasNoNamesakes reports whether the replica is known to have no other mailbox than the backend under any of the names.
 func (w *watcher) hasNoNamesakes(ctx context.Context, names []mbox.Name) bool {
-	c := newComparer(w)
+	c := w.newReader()
 	defer c.close()
 	atBackend, err := c.positions(ctx, w.backend, names)
 	if err != nil {
@@ -35,7 +35,7 @@ func (w *watcher) hasNoNamesakes(ctx context.Context, names []mbox.Name) bool {
 	}
 	atReplica, err := c.positions(ctx, w.replica, names)
 	for name, copied := range atReplica {
-		if copied.identity != atBackend[name].identity {
+		if copied.Identity != atBackend[name].Identity {
 			return false
 		}
 	}

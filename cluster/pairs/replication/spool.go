@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/supervisor"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
 	"murder/internal/sleep"
@@ -16,16 +17,13 @@ import (
 // suspectEvery is the time between the tests of a spool that works although the symptoms last. Each costs a login.
 const suspectEvery = 30 * time.Second
 
-// spoolFault is zero for a spool that works.
-type spoolFault struct{ reason, remedy string }
-
 // faultOf explains a test. reply is the replica's to a change that it has refused, if any.
-func faultOf(server mbox.Server, spool backendcheck.Spool, reply string) spoolFault {
+func faultOf(server mbox.Server, spool backendcheck.Spool, reply string) supervisor.SpoolFault {
 	if !spool.Failing() {
-		return spoolFault{}
+		return supervisor.SpoolFault{}
 	}
 	reason, advice := spool.Explain(reply)
-	return spoolFault{reason, fmt.Sprintf("on %s, %s", server, advice)}
+	return supervisor.SpoolFault{Reason: reason, Remedy: fmt.Sprintf("on %s, %s", server, advice)}
 }
 
 // symptoms are the signs that a spool may have failed.
@@ -54,7 +52,7 @@ func (w *watcher) watchSpools(ctx context.Context) {
 			continue
 		}
 
-		late := w.stalled() && lag.responds() && !seen.Busy
+		late := w.stalled() && lag.Responds() && !seen.Busy
 		if lag.BackendError == "" {
 			w.updateSpool(ctx, &backend, symptoms{refused: seen.Stuck, late: late, lacks: found.ahead.Count > 0, wasClosed: wasClosed})
 		}
@@ -64,9 +62,9 @@ func (w *watcher) watchSpools(ctx context.Context) {
 
 		fault := faultOf(w.replica, replica.spool, seen.Reply)
 		w.mu.Lock()
-		w.lag.SpoolError, w.lag.spoolRemedy = fault.reason, fault.remedy
-		w.lag.backendSpool = faultOf(w.backend, backend.spool, "")
-		w.mu.Unlock()
+		w.lag.SpoolError, w.lag.SpoolRemedy = fault.Reason, fault.Remedy
+		w.lag.BackendSpool = faultOf(w.backend, backend.spool, "")
+		w.unlockAndReport()
 	}
 }
 
@@ -101,9 +99,9 @@ func (m *Monitor) checkSpools(ctx context.Context, backend, replica mbox.Server,
 		reply  string
 	}{{replica, seen.Reply}, {backend, ""}} {
 		test, _ := m.cfg.Backends.Health.TestSpool(ctx, s.server) // the markers report a server that does not respond
-		if f := faultOf(s.server, test.Spool, s.reply); f.reason != "" {
+		if f := faultOf(s.server, test.Spool, s.reply); f.Reason != "" {
 			return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem,
-				Detail: fmt.Sprintf("the spool of %s is failing: %s; %s", s.server, f.reason, f.remedy)}}
+				Detail: fmt.Sprintf("the spool of %s is failing: %s; %s", s.server, f.Reason, f.Remedy)}}
 		}
 	}
 	return nil

@@ -7,7 +7,6 @@ package restored
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -19,8 +18,9 @@ import (
 	"murder/internal/mbox"
 )
 
+var callCheck = service.Method[request, bool]{Name: "restore-check", Access: service.AnyMember, Waiting: true} // any node to a coordinator
+
 const (
-	callCheck = "restore-check" // any node to a coordinator
 	// pushLimit leaves time for the end of a push, within the ten seconds that Cyrus waits for a response (client_timeout).
 	pushLimit = 2 * time.Second
 )
@@ -46,7 +46,7 @@ type request struct {
 func (s *Service) Register(h *service.Host, registry *backends.Registry, repair func(context.Context, mbox.Server, uint64) error) {
 	s.host, s.admin, s.repair, registry.CheckRestored = h, registry.Admin(backends.ReachInService), repair, s.checkLoggedIn
 	h.Register(service.Service{Name: "restored", Lead: s.lead, Findings: s.findings, Calls: []service.Call{
-		service.Handle(callCheck, service.AnyMember, s.serve).Waiting(),
+		callCheck.Handle(s.serve),
 	}})
 }
 
@@ -97,14 +97,10 @@ func (s *Service) ask(server mbox.Server, limit time.Duration) error {
 	}
 
 	v := s.host.State()
-	nodes := slices.DeleteFunc(slices.Collect(v.Nodes), func(n fsm.Node) bool { return n.Role != fsm.RoleCoordinator })
-	verdicts := make(chan error, len(nodes))
-	for _, n := range nodes {
-		go func() { verdicts <- s.askNode(n, request{server, v.RestoreCounter(server)}, limit) }()
-	}
-
-	for range nodes {
-		if err := <-verdicts; !errors.Is(err, errNoVerdict) {
+	coordinators := service.Nodes(v, func(n fsm.Node) bool { return n.Role == fsm.RoleCoordinator })
+	ask := func(n fsm.Node) error { return s.askNode(n, request{server, v.RestoreCounter(server)}, limit) }
+	for err := range service.Parallel(coordinators, ask) {
+		if !errors.Is(err, errNoVerdict) {
 			return err
 		}
 	}
@@ -115,8 +111,7 @@ func (s *Service) askNode(n fsm.Node, req request, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 
-	var restored bool
-	switch err := s.host.Call(ctx, n.ID, n.Address, callCheck, req, &restored); {
+	switch restored, err := callCheck.Call(ctx, s.host, n, req); {
 	case err != nil:
 		return errNoVerdict
 	case restored:

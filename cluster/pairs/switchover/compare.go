@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"murder/cluster/admin"
-	"murder/cluster/pairs/replication"
+	"murder/cluster/pairs/diff"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -47,8 +47,8 @@ func (p pair) close() {
 	p.replica.Close()
 }
 
-func read(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (map[mbox.Name]replication.Position, error) {
-	positions, err := replication.ReadPositions(ctx, c, names)
+func read(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (diff.Positions, error) {
+	positions, err := diff.Read(ctx, c, names)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.Conn().Server, err)
 	}
@@ -57,7 +57,7 @@ func read(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (map[mbo
 
 // differing returns the mailboxes that are not equal. It reads both servers at once.
 func (p pair) differing(ctx context.Context, names []mbox.Name) ([]mbox.Name, error) {
-	var copies map[mbox.Name]replication.Position
+	var copies diff.Positions
 	var replicaErr error
 	var wg sync.WaitGroup
 	wg.Go(func() { copies, replicaErr = read(ctx, p.replica, names) })
@@ -68,7 +68,7 @@ func (p pair) differing(ctx context.Context, names []mbox.Name) ([]mbox.Name, er
 			p.quotaRoots[s.QuotaRoot] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return originals[n].Equal(copies[n]) }), cmp.Or(err, replicaErr)
+	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return diff.Equal(originals[n], copies[n]) }), cmp.Or(err, replicaErr)
 }
 
 // aheadOnReplica returns the mailboxes with changes that only the replica has. The backend is read later, so what it has
@@ -83,29 +83,16 @@ func (p pair) aheadOnReplica(ctx context.Context, names []mbox.Name) ([]mbox.Nam
 }
 
 // onlyOnReplica returns the mailboxes that the replica lists and the map does not have. It would bring them back.
-func (p pair) onlyOnReplica(ctx context.Context, v *fsm.View) (names []mbox.Name, err error) {
-	naming, err := p.replica.Naming(ctx)
-	if err != nil {
-		return nil, err
-	}
-	listed, err := p.replica.List(ctx, naming)
-	for ext, presence := range listed {
-		candidates := naming.Internal(ext)
-		known := slices.ContainsFunc(candidates, func(n mbox.Name) bool {
-			_, ok := v.Get(n)
-			return ok || v.InDeletedTree(n)
-		})
-		if presence == cyrusadmin.Present && !known {
-			names = append(names, candidates...)
-		}
-	}
-	return names, err
+func (p pair) onlyOnReplica(ctx context.Context, v *fsm.View) ([]mbox.Name, error) {
+	return diff.Unexpected(ctx, p.replica, func(name mbox.Name) bool {
+		_, mapped := v.Get(name)
+		return mapped || v.InDeletedTree(name)
+	})
 }
 
-// mailboxesAt leaves deleted mailboxes out: each server purges them on its own schedule.
 func mailboxesAt(v *fsm.View, server mbox.Server) (names []mbox.Name) {
 	v.AscendAt(string(server), func(e mbox.Entry) bool {
-		if e.Location.Server() == server && e.State == mbox.Active && !v.InDeletedTree(e.Name) {
+		if diff.Covers(v, server, e) {
 			names = append(names, e.Name)
 		}
 		return true

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"murder/cluster/backends"
@@ -15,10 +14,12 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callReady = "switchover-ready"
-	callHold  = "switchover-hold"
+var (
+	callReady = service.Method[call, bool]{Name: "switchover-ready", Access: service.Coordinators}
+	callHold  = service.Method[call, []mbox.Name]{Name: "switchover-hold", Access: service.Coordinators}
+)
 
+const (
 	// leaveLimit ends before locate.Evict would disconnect a busy session, whose command Cyrus would then complete unobserved.
 	leaveLimit = 900 * time.Millisecond
 	// confirmLimit is how long a frontend's running commands may keep all other users waiting.
@@ -26,6 +27,8 @@ const (
 	// maxInUse limits the mailboxes that a frontend names for a last comparison.
 	maxInUse = 256
 )
+
+var errExited = errors.New("it refuses connections")
 
 // call is a request to a frontend about a server, which it handles once its map has reached Index.
 type call struct {
@@ -37,32 +40,29 @@ type call struct {
 //
 // A stopped frontend is an error. If it later starts without a leader, it delivers by its saved map, and the old server accepts
 // that mail. So does one behind a firewall that rejects connections, which looks the same from here.
-func askFrontends[T bool | []mbox.Name](ctx context.Context, h *service.Host, name string, c call) (all []T, err error) {
+func askFrontends[T bool | []mbox.Name](ctx context.Context, h *service.Host, m service.Method[call, T], c call) (all []T, err error) {
 	v := h.State()
 	c.Index = v.Index()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for node := range v.Nodes {
-		if !backends.ServesClients(node) {
-			continue
+	replies := service.Parallel(service.Nodes(v, backends.ServesClients), func(node fsm.Node) (r service.Reply[T]) {
+		r.Node = node
+		r.Out, r.Err = m.Call(ctx, h, node, c)
+		if r.Err != nil && backends.Exited(h.Network, node) {
+			r.Err = errExited
 		}
-		wg.Go(func() {
-			var response T
-			failure := h.Call(ctx, node.ID, node.Address, name, c, &response)
-			if failure != nil && backends.Exited(h.Network, node) {
-				if node.Role != fsm.RoleFrontend {
-					return
-				}
-				failure = fmt.Errorf("it refuses connections: start it, or if it is gone permanently, run murderctl node remove %s", node.ID)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if all = append(all, response); failure != nil {
-				err = errors.Join(err, fmt.Errorf("frontend %s: %w", node.ID, failure))
-			}
-		})
+		return r
+	})
+
+	for r := range replies {
+		switch exited := errors.Is(r.Err, errExited); {
+		case exited && r.Node.Role != fsm.RoleFrontend:
+			continue
+		case exited:
+			r.Err = fmt.Errorf("%w: start it, or if it is gone permanently, run murderctl node remove %s", r.Err, r.Node.ID)
+		}
+		if all = append(all, r.Out); r.Err != nil {
+			err = errors.Join(err, fmt.Errorf("frontend %s: %w", r.Node.ID, r.Err))
+		}
 	}
-	wg.Wait()
 	return all, err
 }
 

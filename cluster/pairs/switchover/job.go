@@ -164,7 +164,7 @@ func (w *worker) swap(ctx context.Context) (held time.Time, err error) {
 
 // commit swaps the servers while the users are held. Its time does not depend on the mailboxes that nobody uses.
 func (w *worker) commit(ctx context.Context, p pair, busy []mbox.Name) error {
-	inUse, err := askFrontends[[]mbox.Name](ctx, w.host, callHold, call{Server: w.From})
+	inUse, err := askFrontends(ctx, w.host, callHold, call{Server: w.From})
 	if err != nil {
 		return err
 	}

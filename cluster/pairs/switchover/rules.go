@@ -10,7 +10,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// This file decides what the state of a pair allows. It does no I/O. The table in failover/rules_test.go covers Target.
+// This file decides what the state of a pair allows. It does no I/O. The table in failover/decide/operation_allowed_test.go covers Target.
 
 // Target returns the server that a backend can be switched over to, or why the state forbids it.
 func Target(v *fsm.View, from mbox.Server) (mbox.Server, error) {

@@ -11,7 +11,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"murder/cluster/admin"
@@ -30,9 +29,6 @@ import (
 	"murder/internal/locate"
 	"murder/internal/mbox"
 )
-
-// Path takes GET for the latest switchovers, and POST for a Request.
-const Path = "/v1/backends/switch-over"
 
 const (
 	kind = "switch-over"
@@ -63,9 +59,9 @@ type Service struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachInService)
 	h.Register(service.Service{Name: "switchover", Findings: s.findings, Calls: []service.Call{
-		service.Handle(callReady, service.Coordinators, s.ready),
-		service.Handle(callHold, service.Coordinators, s.confirmHold),
-		service.Handle(callWait, service.AnyMember, s.remainingWait),
+		callReady.Handle(s.ready),
+		callHold.Handle(s.confirmHold),
+		callWait.Handle(s.remainingWait),
 	}})
 	cfg.Jobs.Handle(kind, jobs.Kind{Run: s.run, Abort: s.abort, Inspect: "murderctl backend replica list # job"})
 }
@@ -88,26 +84,28 @@ type Report struct {
 	Applied bool   `json:"applied"`
 }
 
+// The endpoints of Routes.
+var (
+	List = admin.Endpoint[admin.None, []Status]{Method: "GET", Path: "/v1/backends/switch-over", Access: admin.AccessRead,
+		Summary: "List the latest switchover of each backend."}
+	Swap = admin.Endpoint[Request, Report]{Method: "POST", Path: "/v1/backends/switch-over", Access: admin.AccessAdmin, Timeout: 2 * readyLimit, Event: "asked to switch over",
+		Summary: "Plan, start or cancel the swap of a backend with its replica. On a coordinator."}
+)
+
 // Routes returns the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "GET", Path: Path, Access: admin.AccessRead, Summary: "List the latest switchover of each backend."},
-			func(ctx context.Context, _ *http.Request, _ admin.None) ([]Status, error) {
-				if !s.host.Member() {
-					return nil, service.ErrNotMember
-				}
-				list := Latest(s.host.State())
-				for i := range list {
-					list[i].StartsAt = s.startOf(ctx, list[i].Job)
-				}
-				return list, nil
-			}),
-		admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, Timeout: 2 * readyLimit, Event: "asked to switch over",
-			Summary: "Plan, start or cancel the swap of a backend with its replica. On a coordinator."},
-			func(ctx context.Context, _ *http.Request, req Request) (Report, error) {
-				req.By = admin.CallerOf(ctx).Operator(req.By)
-				return s.serve(ctx, req)
-			}),
+		List.Handle(func(ctx context.Context, _ admin.None) ([]Status, error) {
+			if !s.host.Member() {
+				return nil, service.ErrNotMember
+			}
+			list := Latest(s.host.State())
+			for i := range list {
+				list[i].StartsAt = s.startOf(ctx, list[i].Job)
+			}
+			return list, nil
+		}),
+		Swap.Handle(s.serve),
 	}
 }
 
@@ -208,7 +206,7 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketm
 	if err := s.cfg.Relay.TryLogin(ctx, from); err != nil {
 		return false, fmt.Errorf("%s could not become the replica: %w; run murderctl backend check %[1]s", from, err)
 	}
-	socketmaps, err := askFrontends[bool](ctx, s.host, callReady, call{Server: to})
+	socketmaps, err := askFrontends(ctx, s.host, callReady, call{Server: to})
 	return slices.Contains(socketmaps, true), err
 }
 

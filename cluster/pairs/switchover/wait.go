@@ -10,9 +10,9 @@ import (
 	"murder/fsm"
 )
 
-// This file is about a switchover that waits for MTA queues (package mtawait).
+var callWait = service.Method[uint32, time.Duration]{Name: "switch-over-wait", Access: service.AnyMember}
 
-const callWait = "switch-over-wait"
+// This file is about a switchover that waits for MTA queues (package mtawait).
 
 // settling reports whether a job was submitted with a wait, and has not started.
 func settling(v *fsm.View, id uint32) bool {
@@ -40,8 +40,8 @@ func (s *Service) startOf(ctx context.Context, id uint32) time.Time {
 
 	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
 	defer cancel()
-	var left time.Duration
-	if err := s.host.CallLeader(ctx, callWait, id, &left); err != nil {
+	left, err := callWait.Leader(ctx, s.host, id)
+	if err != nil {
 		return time.Time{}
 	}
 	return time.Now().Add(left).Round(time.Second)

@@ -19,7 +19,7 @@ var errLargeCopy = errors.New("its replica lacks many messages, which are being 
 
 // beforeLargeCopy ends a round that would stall deliveries.
 func (w *pairWatch) beforeLargeCopy() error {
-	if w.mode(w.backend) == fsm.SyncPrefer && time.Since(w.copyFailed) > largeCopyEvery {
+	if w.mode(w.Backend) == fsm.SyncPrefer && time.Since(w.copyFailed) > largeCopyEvery {
 		return errLargeCopy
 	}
 	return nil
@@ -27,7 +27,7 @@ func (w *pairWatch) beforeLargeCopy() error {
 
 // copyWhileOut leaves little to copy for the next round.
 func (w *pairWatch) copyWhileOut(ctx context.Context) error {
-	if err := w.Doubt(ctx, w.backend, errLargeCopy.Error()); err != nil {
+	if err := w.Doubt(ctx, w.Backend, errLargeCopy.Error()); err != nil {
 		return err
 	}
 
@@ -41,12 +41,12 @@ func (w *pairWatch) copyWhileOut(ctx context.Context) error {
 // awaitBacklog is a barrier without a time limit. A failover or a switchover ends it.
 func (w *pairWatch) awaitBacklog(ctx context.Context) error {
 	for {
-		if record, _ := w.record(); record.Seal != 0 || !needsBarriers(w.host.State(), w.backend) {
+		if record, _ := w.record(); record.Seal != 0 || !needsBarriers(w.host.State(), w.Backend) {
 			return errOvertaken
 		}
 
 		err := w.barrier(ctx)
-		w.locked(func() { w.delay = err })
+		w.noteDelay(err)
 		if err == nil || !sleep.For(ctx, retryEvery) {
 			return err
 		}

@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/pairs/failover/decide"
+	"murder/cluster/pairs/replication"
+	"murder/cluster/pairs/supervisor"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/internal/sleep"
@@ -26,69 +29,42 @@ const (
 	maxVerdictAge = 10 * time.Second
 )
 
-// Pairs is what the leader needs to know about the servers. *failover.Service satisfies it.
-type Pairs interface {
-	Inspect(backend, replica mbox.Server) Inspector
-	// Unresponsive reports whether a backend has failed to respond to the leader.
-	Unresponsive(backend mbox.Server) bool
-	// FailsOverAutomatically is also true for a backend that will once its replica has rejoined.
-	FailsOverAutomatically(backend mbox.Server) bool
-}
-
-// Inspector watches one replica. *replication.Inspector satisfies it.
-type Inspector interface {
-	// Fault returns why the replica may have lost mail since the last Complete began, or nil.
-	Fault(context.Context) error
-	// CheckCounter is a more costly test for a replica that has been restored.
-	CheckCounter(context.Context) error
-	// Complete returns nil when the replica has all that the backend had stored before the call. It calls
-	// beforeLargeCopy if the replica lacks many messages, and returns its error.
-	Complete(ctx context.Context, barrier func(context.Context) error, beforeLargeCopy func() error) error
-	Close()
-}
-
 // pairWatch is the leader's work for one synchronous backend.
 type pairWatch struct {
 	*Service
-	backend, replica mbox.Server
-	inspector        Inspector // nil without a replica
-	stop             context.CancelFunc
-	unsealed         bool      // the witness has had no seal since the backend was last fenced; only guard uses it
-	copyFailed       time.Time // when copyWhileOut last did; only keepRejoining uses it
+	*supervisor.Assignment
+	inspector  *replication.Inspector // nil without a replica
+	unsealed   bool                   // the witness has had no seal since the backend was last fenced; only guard uses it
+	copyFailed time.Time              // when copyWhileOut last did; only keepRejoining uses it
 
 	// Service.mu guards the rest.
 	times     testTimes
-	tested    error  // the result of the last barrier
-	delay     error  // why the last attempt to rejoin has failed
-	vouched   uint64 // the last round in which the witness has agreed with ProtectionIn
-	noWitness error
-	witnessed time.Time // when it last responded
-	rejoins   int       // in a row, without a steady time in between
+	rejoins   int // in a row, without a steady time in between
 	rejoined  time.Time
-	lastCause string   // of the last of them
-	verdict   *Verdict // while the backend does not respond
+	lastCause string // of the last of them
 }
 
-func (s *Service) watch(ctx context.Context, all *sync.WaitGroup, backend, replica mbox.Server) *pairWatch {
-	ctx, stop := context.WithCancel(ctx)
-	w := &pairWatch{Service: s, backend: backend, replica: replica, stop: stop, tested: ErrUntested}
-	if replica == "" {
-		all.Go(func() { w.guard(ctx) })
-		return w
+func (s *Service) watch(a *supervisor.Assignment) *pairWatch {
+	w := &pairWatch{Service: s, Assignment: a}
+	if a.Replica != "" {
+		w.inspector = s.cfg.Monitor.Inspect(a.Backend, a.Replica)
+		// A step down does not wait for a replica that hangs.
+		a.Go(w.test, w.keepRejoining, func(ctx context.Context) { context.AfterFunc(ctx, w.inspector.Close) })
 	}
-
-	w.inspector = s.cfg.Pairs.Inspect(backend, replica)
-	all.Go(func() { w.test(ctx) })
-	all.Go(func() { w.guard(ctx) })
-	all.Go(func() { w.keepRejoining(ctx) })
-	// A step down does not wait for a replica that hangs.
-	context.AfterFunc(ctx, w.inspector.Close)
+	a.Go(w.guard)
 	return w
 }
 
+func (w *pairWatch) note(change func(*supervisor.Sync)) {
+	w.Report(func(f *supervisor.Facts) { change(&f.Sync) })
+}
+
+// noteDelay records what keeps the pair from being protected, or clears that.
+func (w *pairWatch) noteDelay(why error) { w.note(func(found *supervisor.Sync) { found.Delay = why }) }
+
 func (w *pairWatch) record() (fsm.Protection, bool) {
-	record, known := w.host.State().Protection(w.backend)
-	return record, known && record.Replica == w.replica
+	record, known := w.host.State().Protection(w.Backend)
+	return record, known && record.Replica == w.Replica
 }
 
 // guard keeps the record true. Whatever fails is tried again in the next round.
@@ -104,7 +80,7 @@ func (w *pairWatch) guard(ctx context.Context) {
 		if record.Seal == 0 {
 			w.updateRules(ctx, record)
 		}
-		if w.replica == "" {
+		if w.Replica == "" {
 			continue
 		}
 
@@ -112,9 +88,9 @@ func (w *pairWatch) guard(ctx context.Context) {
 			_, _ = w.review(ctx, record) // it has noted the error
 		}
 		switch now := time.Now(); {
-		case record.Seal == 0 && !w.cfg.Pairs.Unresponsive(w.backend):
+		case record.Seal == 0 && !w.Facts().Unresponsive():
 			failed, due = now, now
-			w.locked(func() { w.verdict = nil })
+			w.note(func(found *supervisor.Sync) { found.Verdict = nil })
 		case record != judged || now.After(due):
 			failed = cmp.Or(failed, now)
 			judged, due = record, now.Add(min(now.Sub(failed)/4, maxVerdictAge))
@@ -125,16 +101,17 @@ func (w *pairWatch) guard(ctx context.Context) {
 
 func (w *pairWatch) updateVerdict(ctx context.Context) {
 	verdict, err := w.judge(ctx)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.verdict = &verdict; err != nil {
-		w.verdict = nil
-	}
+	w.note(func(found *supervisor.Sync) {
+		found.Verdict = nil
+		if err == nil {
+			found.Verdict = &verdict
+		}
+	})
 }
 
 // updateRules sets what frontends may do without Raft, and waits for all of them to know that.
 func (w *pairWatch) updateRules(ctx context.Context, record fsm.Protection) {
-	p := w.pair(w.backend)
+	p := w.pair(w.Backend)
 	if rules := w.wantedRules(record); rules.Witness != record.Witness || rules.Strict != record.Strict {
 		record, _ = p.raft(ctx, rules)
 	}
@@ -145,34 +122,43 @@ func (w *pairWatch) updateRules(ctx context.Context, record fsm.Protection) {
 		return
 	}
 
-	accounts := w.askAccounts(ctx, accountRequest{Backend: w.backend, Index: record.Announced, Agree: true})
+	accounts := w.askAccounts(ctx, accountRequest{Backend: w.Backend, Index: record.Announced, Agree: true})
 	if err := accounts.objection(); err != nil {
 		err = fmt.Errorf("%w; every frontend must confirm the pair's settings once: "+
 			"start any that is down, or remove it from the cluster", err)
-		w.locked(func() { w.delay = err })
+		w.noteDelay(err)
 		return
 	}
 	agree := p.step(fsm.ProtectionAgree)
 	agree.Announced = record.Announced
 	_, _ = p.raft(ctx, agree)
-	w.locked(func() { w.delay = nil })
+	w.noteDelay(nil)
 }
 
 func (w *pairWatch) wantedRules(record fsm.Protection) fsm.ChangeProtection {
 	v := w.host.State()
-	c := fsm.ChangeProtection{Backend: w.backend, Step: fsm.ProtectionSetRules, Replica: w.replica, Witness: chooseWitness(v, record),
-		Strict: v.SyncMode(w.backend) == fsm.SyncRequire || w.cfg.Pairs.FailsOverAutomatically(w.backend)}
+	c := fsm.ChangeProtection{Backend: w.Backend, Step: fsm.ProtectionSetRules, Replica: w.Replica, Witness: chooseWitness(v, record),
+		Strict: v.SyncMode(w.Backend) == fsm.SyncRequire || failsOverAutomatically(v, w.Backend)}
 
 	// Another witness needs another round, which a dead backend could not complete.
-	if record.Status == fsm.ProtectionIn && w.Check(w.backend) != nil {
+	if record.Status == fsm.ProtectionIn && Check(v, w.Facts()) != nil {
 		c.Witness = record.Witness
 	}
 	return c
 }
 
+// failsOverAutomatically is also true for a backend that will once its replica has rejoined.
+func failsOverAutomatically(v *fsm.View, backend mbox.Server) bool {
+	partner := v.Pair(backend).Replica()
+	if partner == "" {
+		partner = backends.Unreplicated(v)[backend]
+	}
+	return partner != "" && decide.AutoWait(v, backend, partner) > 0
+}
+
 // review returns the record as both places and the replica's state support it, and brings Raft into line with that.
 func (w *pairWatch) review(ctx context.Context, inRaft fsm.Protection) (fsm.Protection, error) {
-	p := w.pair(w.backend)
+	p := w.pair(w.Backend)
 	record, noWitness := p.combined(ctx, inRaft)
 	if record.Status == fsm.ProtectionIn {
 		if fault := w.inspector.Fault(ctx); fault != nil && ctx.Err() == nil {
@@ -183,14 +169,15 @@ func (w *pairWatch) review(ctx context.Context, inRaft fsm.Protection) (fsm.Prot
 		return record, err
 	}
 
-	w.locked(func() {
-		if w.noWitness = noWitness; noWitness == nil {
-			w.witnessed = time.Now()
+	w.note(func(found *supervisor.Sync) {
+		found.NoWitness = noWitness
+		if noWitness == nil {
+			found.Witnessed = time.Now()
 		}
 		if record.Status != fsm.ProtectionIn {
-			w.vouched = 0
+			found.Vouched = 0
 		} else if noWitness == nil {
-			w.vouched = record.Round
+			found.Vouched = record.Round
 		}
 	})
 
@@ -217,19 +204,19 @@ func (w *pairWatch) keepRejoining(ctx context.Context) {
 			continue
 		}
 		if err := w.awaitShortBacklog(ctx, record); err != nil {
-			w.locked(func() { w.delay = err })
+			w.noteDelay(err)
 			continue
 		}
 
 		began := time.Now()
-		w.locked(func() { w.delay = nil })
+		w.noteDelay(nil)
 		err := w.rejoin(ctx, record)
 		if errors.Is(err, errLargeCopy) {
 			err = w.copyWhileOut(ctx)
 		}
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errOvertaken) {
-			w.host.Log.Warn("a pair cannot become protected yet", "backend", w.backend, "err", err)
-			w.locked(func() { w.delay = err })
+			w.host.Log.Warn("a pair cannot become protected yet", "backend", w.Backend, "err", err)
+			w.noteDelay(err)
 		}
 
 		backoff, ended = nextBackoff(backoff, began.Sub(ended)), time.Now()
@@ -252,7 +239,7 @@ func (w *pairWatch) awaitShortBacklog(ctx context.Context, record fsm.Protection
 		return err
 	}
 
-	accepting := record.Status == fsm.ProtectionOut && w.mode(w.backend) == fsm.SyncPrefer
+	accepting := record.Status == fsm.ProtectionOut && w.mode(w.Backend) == fsm.SyncPrefer
 	if accepting && time.Since(began) > shortBacklog {
 		return errors.New("its replica is still catching up")
 	}
@@ -261,7 +248,7 @@ func (w *pairWatch) awaitShortBacklog(ctx context.Context, record fsm.Protection
 
 func (w *pairWatch) rejoin(ctx context.Context, record fsm.Protection) error {
 	var joined uint64
-	err := w.pair(w.backend).rejoin(ctx, record, func(round uint64) error {
+	err := w.pair(w.Backend).rejoin(ctx, record, func(round uint64) error {
 		joined = round
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
@@ -277,6 +264,8 @@ func (w *pairWatch) rejoin(ctx context.Context, record fsm.Protection) error {
 }
 
 func (w *pairWatch) recordRejoin(round uint64, cause string) {
+	w.note(func(found *supervisor.Sync) { found.Vouched, found.NoWitness, found.Witnessed = round, nil, time.Now() })
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if time.Since(w.rejoined) > steadyAfter {
@@ -284,7 +273,6 @@ func (w *pairWatch) recordRejoin(round uint64, cause string) {
 	} else {
 		w.rejoins++
 	}
-	w.vouched, w.noWitness, w.witnessed = round, nil, time.Now()
 	w.rejoined, w.lastCause = time.Now(), cause
 }
 
@@ -296,12 +284,12 @@ func (w *pairWatch) findings() []admin.Finding {
 		return nil
 	}
 
-	f := Finding(w.backend, fsm.SyncPrefer, "")
-	f.Detail = fmt.Sprintf("%s has lost its protection %d times in a row, last because %s", w.backend, w.rejoins, w.lastCause)
-	f.Diagnosis = admin.Diagnose("unsteady", string(w.backend)+" keeps losing its protection",
+	f := Finding(w.Backend, fsm.SyncPrefer, "")
+	f.Detail = fmt.Sprintf("%s has lost its protection %d times in a row, last because %s", w.Backend, w.rejoins, w.lastCause)
+	f.Diagnosis = admin.Diagnose("unsteady", string(w.Backend)+" keeps losing its protection",
 		admin.Do("remove that cause").See("docs/guides/replicas.md#if-the-replica-is-running"))
-	if w.mode(w.backend) == fsm.SyncRequire {
-		f.Urgency, f.Impact = admin.UrgencyNow, fmt.Sprintf("Mail for %s may be deferred until the cluster has copied it.", w.backend)
+	if w.mode(w.Backend) == fsm.SyncRequire {
+		f.Urgency, f.Impact = admin.UrgencyNow, fmt.Sprintf("Mail for %s may be deferred until the cluster has copied it.", w.Backend)
 	}
 	return []admin.Finding{f}
 }

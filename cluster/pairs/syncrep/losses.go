@@ -10,6 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/consensus/commit"
+	"murder/cluster/pairs/supervisor"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -23,7 +24,7 @@ const (
 
 // takeover is the verdict of one failover.
 type takeover struct {
-	Verdict
+	supervisor.Verdict
 	Backend mbox.Server `json:"backend"`
 	Seal    int64       `json:"seal"`
 	From    time.Time   `json:"from,omitzero"` // see UnprotectedFrom
@@ -38,7 +39,7 @@ func takeovers(v *fsm.View) (list []takeover) {
 	return list
 }
 
-func storedVerdict(v *fsm.View, backend mbox.Server, seal int64) *Verdict {
+func storedVerdict(v *fsm.View, backend mbox.Server, seal int64) *supervisor.Verdict {
 	for _, t := range takeovers(v) {
 		if t.Backend == backend && t.Seal == seal {
 			return &t.Verdict
@@ -48,7 +49,7 @@ func storedVerdict(v *fsm.View, backend mbox.Server, seal int64) *Verdict {
 }
 
 // Seal returns the final verdict on a backend that has just been fenced, and stores it. It returns nil if there is no record.
-func (s *Service) Seal(ctx context.Context, backend mbox.Server) (*Verdict, error) {
+func (s *Service) Seal(ctx context.Context, backend mbox.Server) (*supervisor.Verdict, error) {
 	v := s.host.State()
 	record, _ := v.Protection(backend)
 	stored := storedVerdict(v, backend, record.Seal)
@@ -77,7 +78,7 @@ func without(list []takeover, backend mbox.Server, seal int64) []takeover {
 }
 
 // Losses returns the verdicts on a backend's failovers that are neither safe nor dismissed.
-func Losses(v *fsm.View, backend mbox.Server) (list []Verdict) {
+func Losses(v *fsm.View, backend mbox.Server) (list []supervisor.Verdict) {
 	for _, t := range takeovers(v) {
 		if t.Backend == backend && t.open() {
 			list = append(list, t.Verdict)

@@ -101,7 +101,8 @@ func (s *Service) atWitness(node string) place {
 			return record, fmt.Errorf("its replica's agent %s has been removed", node)
 		}
 
-		if err := s.host.Call(ctx, agent.ID, agent.Address, callWitness, c, &record); err != nil {
+		record, err = callWitness.Call(ctx, s.host, agent, c)
+		if err != nil {
 			return record, fmt.Errorf("its replica's agent %s does not respond: %w", node, err)
 		}
 		record.Cause = admin.Printable(record.Cause[:min(len(record.Cause), maxQuoted)])

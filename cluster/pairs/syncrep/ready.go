@@ -10,14 +10,11 @@ import (
 	"murder/internal/mbox"
 )
 
-const callUnrouted = "sync-unrouted"
+var callUnrouted = service.Method[service.None, []string]{Name: "sync-unrouted", Access: service.Coordinators, NotToAgents: true}
 
 // Try returns why synchronous replication would stop a backend's mail, or nil. It runs on a coordinator.
 func (s *Service) Try(ctx context.Context, backend mbox.Server) error {
-	nodes, _, err := service.Gather[string](ctx, s.host, callUnrouted, nil)
-	if err != nil {
-		return err
-	}
+	nodes := service.Survey(ctx, s.host, callUnrouted, nil).Items
 	if len(nodes) > 0 {
 		return fmt.Errorf("an MTA uses the transport map of %s, which must route this mail through a frontend: "+
 			"set socketmap.proxy_transport there, and restart murderd", admin.Few(nodes))

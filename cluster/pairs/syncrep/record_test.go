@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -89,7 +90,7 @@ func TestIsolatedFrontendNotesItsMail(t *testing.T) {
 		s.wantStatus(fsm.ProtectionIn)
 
 		a, err := s.restarted(s.view()).ownAccount(t.Context(), identity.Member{}, accountRequest{Backend: "a"})
-		if verdict := decide(s.record(), accounts{&a}.objection()); err != nil || verdict.Safe || verdict.Unknown {
+		if verdict := verdictOf(s.record(), accounts{{Out: a}}.objection()); err != nil || verdict.Safe || verdict.Unknown {
 			t.Fatalf(safety.Violation+"after a restart: %+v, %v", verdict, err)
 		}
 
@@ -195,9 +196,9 @@ func TestLossesOutlastOtherVerdicts(t *testing.T) {
 			s.t.Fatal(err)
 		}
 	}
-	store(takeover{Backend: "gone", Seal: 1, Verdict: Verdict{Cause: "late", Messages: 218}})
+	store(takeover{Backend: "gone", Seal: 1, Verdict: supervisor.Verdict{Cause: "late", Messages: 218}})
 	for range 20 {
-		store(takeover{Backend: "a", Verdict: Verdict{Safe: true, Cause: string(make([]byte, 1000))}})
+		store(takeover{Backend: "a", Verdict: supervisor.Verdict{Safe: true, Cause: string(make([]byte, 1000))}})
 	}
 
 	if found := lossFindings(s.view()); len(found) != 1 || found[0].Subject != "gone" {

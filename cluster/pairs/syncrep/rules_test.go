@@ -237,7 +237,7 @@ func (m mistake) failover(do func(request) response) {
 	if m.noWitness {
 		record.Witness = ""
 	}
-	if verdict := decide(p.combined(context.Background(), record)); verdict.Safe {
+	if verdict := verdictOf(p.combined(context.Background(), record)); verdict.Safe {
 		do(request{action: takeOver})
 	}
 }

@@ -12,10 +12,10 @@ import (
 	"murder/internal/sleep"
 )
 
+var callSuspended = service.Method[service.None, []suspension]{Name: "sync-suspended", Access: service.Coordinators, NotToAgents: true}
+
 // In the mode require, a failed barrier changes no record, because nothing is acknowledged. The frontend suspends the backend
 // instead: it defers mail before that is stored, until a barrier passes in the background.
-
-const callSuspended = "sync-suspended"
 
 // suspension is a backend for whose replica a frontend no longer waits.
 type suspension struct {

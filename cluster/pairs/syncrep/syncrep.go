@@ -2,7 +2,8 @@
 // that the replica has it, or after it has been recorded that the pair is not protected.
 //
 // That record is an fsm.Protection, which Raft (places.go) and the replica's agent (witness.go) both keep. rules.go has the
-// protocol. This file, suspend.go and isolated.go have the frontend's part, and watch.go and leader.go the leader's.
+// protocol. This file, suspend.go and isolated.go have the frontend's part, and watch.go and leader.go the leader's, which
+// status.go reports.
 // verdict.go tells a failover whether mail is missing, and losses.go remembers that.
 package syncrep
 
@@ -17,6 +18,8 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/replication"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -40,8 +43,9 @@ type Config struct {
 	Responds func(context.Context, mbox.Server) bool
 	// Unrouted reports whether an MTA asks this node for routes, and cannot be given one through a frontend.
 	Unrouted func() bool
-	// Pairs is used by the leader.
-	Pairs Pairs
+	// Pairs and Monitor are used by the leader.
+	Pairs   *supervisor.Supervisor
+	Monitor *replication.Monitor
 	// Recent has this node's deliveries. It is nil unless the node is a frontend.
 	Recent  *recent.Log
 	DataDir string
@@ -55,6 +59,7 @@ type Service struct {
 	probes  singleflight.Group
 	started time.Time
 	witness witness
+	watches supervisor.Worker[pairWatch]
 	agreed  atomic.Pointer[map[mbox.Server]uint64] // notes.Agreed at the start, until a leader has been reached
 
 	mu          sync.Mutex
@@ -64,7 +69,6 @@ type Service struct {
 	notes       notes
 	notesLost   bool
 	unreachable []string // witnesses
-	watched     *watched // nil unless this node leads
 }
 
 // Register adds the service to a node that is being opened.
@@ -74,13 +78,17 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	s.isolated, s.reporting = map[mbox.Server]isolation{}, map[mbox.Server]bool{}
 	s.loadNotes()
 
-	h.Register(service.Service{Name: "synchronous-replication", Run: s.run, Lead: s.lead, Metrics: s.metrics, Findings: s.findings,
+	s.watches.Needed, s.watches.Start = needsWatch, s.watch
+	s.watches.Forget = func(f *supervisor.Facts) { f.Sync = supervisor.Sync{} }
+	s.watches.Register(cfg.Pairs)
+
+	h.Register(service.Service{Name: "synchronous-replication", Run: s.run, Lead: s.gather, Metrics: s.metrics, Findings: s.findings,
 		Calls: []service.Call{
-			service.Handle(callSuspended, service.Coordinators, s.listSuspended).NotToAgents(),
-			service.Handle(callUnrouted, service.Coordinators, s.listUnrouted).NotToAgents(),
-			service.Handle(callAccount, service.Coordinators, s.ownAccount).NotToAgents(),
-			service.Handle(callJudge, service.Coordinators, s.serveJudge).NotToAgents().Waiting(),
-			service.Handle(callWitness, service.Frontends, s.serveWitness),
+			callSuspended.Handle(s.listSuspended),
+			callUnrouted.Handle(s.listUnrouted),
+			callAccount.Handle(s.ownAccount),
+			callJudge.Handle(s.serveJudge),
+			callWitness.Handle(s.serveWitness),
 		}})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/consensus/commit"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -43,7 +44,7 @@ func newSite(t *testing.T, version uint32, mode fsm.SyncMode) *site {
 		Auditor: func(e admin.SiteEvent) { s.events = append(s.events, e.Text) },
 		Go:      func(task func(context.Context)) { go task(t.Context()) }}
 	s.Register(h, Config{Barrier: s.barrier, Responds: func(context.Context, mbox.Server) bool { return !s.dead.Load() },
-		DataDir: t.TempDir()})
+		Pairs: new(supervisor.Supervisor), DataDir: t.TempDir()})
 	return s
 }
 

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"sync"
 	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/consensus/lead"
 	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -23,95 +22,44 @@ const (
 	testEvery = 5 * time.Second
 )
 
-// ErrUntested is the result of Check before the leader's first barrier has ended.
-var ErrUntested = errors.New("it has not been tested yet")
-
-// watched is what a leader knows. Service.mu guards it.
-type watched struct {
-	pairs       map[mbox.Server]*pairWatch
-	suspensions []suspension
-}
-
-// Check returns nil if barriers pass for a backend, and no frontend has suspended it. Only the leader knows that.
-func (s *Service) Check(backend mbox.Server) error {
-	if err := roleObstacle(s.host.State(), backend); err != nil {
-		return err
-	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.watched == nil {
-		return errors.New("the leader does not respond, and replication needs one")
-	}
-	for _, x := range s.watched.suspensions {
-		if x.Backend == backend {
-			return fmt.Errorf("%s reports that %s", x.Node, x.Cause)
-		}
-	}
-	if w := s.watched.pairs[backend]; w != nil {
-		return w.tested
-	}
-	return ErrUntested
-}
-
-func (s *Service) lead(ctx context.Context, _ *lead.Term) {
-	var tasks sync.WaitGroup
-	defer tasks.Wait()
-	all := &watched{pairs: map[mbox.Server]*pairWatch{}}
-	s.locked(func() { s.watched = all })
-	defer s.locked(func() { s.watched = nil })
-	tasks.Go(func() { s.gather(ctx, all) })
-
-	for pause := time.Duration(0); sleep.For(ctx, pause); pause = retryEvery {
-		replicas := synchronousPairs(s.host.State())
-		s.mu.Lock()
-		for backend, w := range all.pairs {
-			if replica, exists := replicas[backend]; !exists || replica != w.replica {
-				w.stop()
-				delete(all.pairs, backend)
-			}
-		}
-		for backend, replica := range replicas {
-			if all.pairs[backend] == nil {
-				all.pairs[backend] = s.watch(ctx, &tasks, backend, replica)
-			}
-		}
-		s.mu.Unlock()
-	}
-}
-
-// synchronousPairs returns the replica of each synchronous backend that has not been replaced, or "".
-func synchronousPairs(v *fsm.View) map[mbox.Server]mbox.Server {
-	all, replicas := maps.Collect(v.Replicas), map[mbox.Server]mbox.Server{}
-	for b := range v.RegisteredBackends {
-		if b.Sync != fsm.SyncOff && (!b.Standby() || all[b.Name] != "") {
-			replicas[b.Name] = all[b.Name]
-		}
-	}
-	return replicas
+// needsWatch is true for a synchronous backend that has not been replaced.
+func needsWatch(v *fsm.View, roles supervisor.Roles) bool {
+	b, _ := v.Backend(roles.Backend)
+	return b.Sync != fsm.SyncOff && (!b.Standby() || roles.Replica != "")
 }
 
 // gather collects the frontends' suspensions, while any pair can have one.
-func (s *Service) gather(ctx context.Context, all *watched) {
+func (s *Service) gather(ctx context.Context, _ *lead.Term) {
 	for pause := time.Duration(0); sleep.For(ctx, pause); pause = gatherEvery {
 		v, needed := s.host.State(), false
-		for backend := range synchronousPairs(v) {
-			needed = needed || v.SyncMode(backend) == fsm.SyncRequire
+		for b := range v.RegisteredBackends {
+			needed = needed || b.Sync == fsm.SyncRequire && !v.Pair(b.Name).Replaced()
 		}
 
 		var suspensions []suspension
 		if needed { // doctor reports a node that does not respond
-			suspensions, _, _ = service.Gather[suspension](ctx, s.host, callSuspended, nil)
+			suspensions = service.Survey(ctx, s.host, callSuspended, nil).Items
 		}
-		s.locked(func() { all.suspensions = suspensions })
+		for w := range s.watches.All {
+			w.note(func(found *supervisor.Sync) { found.Suspended = suspensionOf(w.Backend, suspensions) })
+		}
 	}
+}
+
+func suspensionOf(backend mbox.Server, all []suspension) error {
+	for _, x := range all {
+		if x.Backend == backend {
+			return fmt.Errorf("%s reports that %s", x.Node, x.Cause)
+		}
+	}
+	return nil
 }
 
 // test issues barriers, so that the status shows a fault before a client meets it.
 func (w *pairWatch) test(ctx context.Context) {
 	for pause := time.Duration(0); sleep.For(ctx, pause); {
 		pause = retryEvery
-		if !needsBarriers(w.host.State(), w.backend) {
+		if !needsBarriers(w.host.State(), w.Backend) {
 			continue
 		}
 
@@ -126,9 +74,9 @@ func (w *pairWatch) test(ctx context.Context) {
 
 // barrier records its result for Check. Lacking mail is the record's matter: later barriers pass.
 func (w *pairWatch) barrier(ctx context.Context) error {
-	err := w.cfg.Barrier(ctx, w.backend, nil)
+	err := w.cfg.Barrier(ctx, w.Backend, nil)
 	if ctx.Err() == nil && !errors.Is(err, relay.ErrLacking) {
-		w.locked(func() { w.tested = err })
+		w.note(func(found *supervisor.Sync) { found.Tested, found.Barrier = true, err })
 	}
 	return err
 }
@@ -137,12 +85,12 @@ func (w *pairWatch) barrier(ctx context.Context) error {
 func (s *Service) findings() (list []admin.Finding) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.watched != nil {
+	if s.cfg.Pairs.Leads() {
 		list = lossFindings(s.host.State())
-		for _, w := range s.watched.pairs {
+		for w := range s.watches.All {
 			list = append(list, w.findings()...)
-			if needsBarriers(s.host.State(), w.backend) {
-				list = append(list, w.times.findings(w.backend, w.replica)...)
+			if needsBarriers(s.host.State(), w.Backend) {
+				list = append(list, w.times.findings(w.Backend, w.Replica)...)
 			}
 		}
 	}

@@ -19,8 +19,9 @@ import (
 	"murder/internal/mbox"
 )
 
+var callWitness = service.Method[fsm.ChangeProtection, fsm.Protection]{Name: "sync-witness", Access: service.Frontends}
+
 const (
-	callWitness = "sync-witness"
 	witnessFile = "witness.json"
 )
 
@@ -50,7 +51,7 @@ func chooseWitness(v *fsm.View, record fsm.Protection) string {
 // serveWitness takes a step, and responds once that is on disk.
 func (s *Service) serveWitness(_ context.Context, peer identity.Member, c fsm.ChangeProtection) (fsm.Protection, error) {
 	if c.Step != fsm.ProtectionRead && c.Step != fsm.ProtectionDoubt {
-		if err := service.RequireCoordinator(peer, callWitness); err != nil {
+		if err := service.RequireCoordinator(peer, callWitness.Name); err != nil {
 			return fsm.Protection{}, err
 		}
 	}

@@ -6,7 +6,6 @@ package zone
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"murder/cluster/admin"
@@ -15,9 +14,6 @@ import (
 	"murder/fsm"
 	"murder/internal/mbox"
 )
-
-// Path takes POST for a Request.
-const Path = "/v1/backends/zone-steps"
 
 // Action is an operation on a zone, or on one backend.
 type Action string
@@ -58,12 +54,13 @@ type Step struct {
 	Note    string `json:"note,omitempty"`    // why it needs nothing
 }
 
+// Steps is the endpoint of Routes. Its timeout lets the client wait for an election, because the leader may have been in the zone.
+var Steps = admin.Endpoint[Request, Outline]{Method: "POST", Path: "/v1/backends/zone-steps", Access: admin.AccessAdmin, ReadOnly: true, Timeout: 40 * time.Second,
+	Summary: "List what each server of a zone needs for the action `fail-over`, `switch-over`, `cancel` or `return`. On a coordinator."}
+
 // Routes returns the package's part of the admin API.
 func Routes(registry *backends.Registry) []admin.Route {
-	// The timeout lets the client wait for an election, because the leader may have been in the zone.
-	route := admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, ReadOnly: true, Timeout: 40 * time.Second,
-		Summary: "List what each server of a zone needs for the action `fail-over`, `switch-over`, `cancel` or `return`. On a coordinator."}
-	return []admin.Route{admin.JSON(route, func(ctx context.Context, _ *http.Request, req Request) (Outline, error) {
+	return []admin.Route{Steps.Handle(func(ctx context.Context, req Request) (Outline, error) {
 		v, err := registry.Admin(backends.ReachFenced).Begin(ctx, backends.Operation{Name: "operations on a zone"})
 		if err != nil {
 			return Outline{}, err

@@ -152,6 +152,9 @@ func NewNodeKey() (*ecdsa.PrivateKey, []byte, error) {
 // ErrStranger says that a peer is of another cluster, or that one of the two was away while the cluster got new keys.
 var ErrStranger = errors.New("was not issued by a trusted CA")
 
+// ErrOtherCluster says that a peer has another cluster ID.
+var ErrOtherCluster = errors.New("belongs to cluster")
+
 // Verify says who a peer is, or in a sentence why it is not welcome.
 func (k *Keys) Verify(chain []*x509.Certificate) (Member, error) {
 	if len(chain) == 0 {
@@ -162,7 +165,7 @@ func (k *Keys) Verify(chain []*x509.Certificate) (Member, error) {
 		return Member{}, err
 	}
 	if m.Cluster != k.Self.Cluster {
-		return m, fmt.Errorf("node %s belongs to cluster %s, node %s to cluster %s: correct the addresses, or empty the data directory of the wrong node and join it again", m.Node, m.Cluster, k.Self.Node, k.Self.Cluster)
+		return m, fmt.Errorf("node %s %w %s, node %s to cluster %s: correct the addresses, or empty the data directory of the wrong node and join it again", m.Node, ErrOtherCluster, m.Cluster, k.Self.Node, k.Self.Cluster)
 	}
 	if k.issuer(chain[0]) == nil {
 		return m, fmt.Errorf("certificate of node %s %w: the keys of cluster %s were rotated while one of the two was offline; that node must join again with an empty data directory", m.Node, ErrStranger, k.Self.Cluster)

@@ -16,7 +16,7 @@ import (
 	"murder/internal/mbox"
 )
 
-const callPrivileges = "user-privileges"
+var callPrivileges = service.Method[string, []string]{Name: "user-privileges", Access: service.Relayed}
 
 // Lookup returns what privileges this node gives a user, such as "an administrator", or nothing for an ordinary user.
 type Lookup func(ctx context.Context, user string) ([]string, error)
@@ -28,7 +28,7 @@ type Service struct{ host *service.Host }
 func (s *Service) Register(h *service.Host, lookup Lookup) {
 	s.host = h
 	h.Register(service.Service{Name: "privileged", Calls: []service.Call{
-		service.Handle(callPrivileges, service.Relayed, func(ctx context.Context, _ identity.Member, user string) ([]string, error) {
+		callPrivileges.Handle(func(ctx context.Context, _ identity.Member, user string) ([]string, error) {
 			ctx, cancel := context.WithTimeout(ctx, 2*service.CallTimeout)
 			defer cancel()
 			return lookup(ctx, user)
@@ -39,11 +39,7 @@ func (s *Service) Register(h *service.Host, lookup Lookup) {
 // CheckOrdinary implements admin.Guard.
 func (s *Service) CheckOrdinary(ctx context.Context, user mbox.UserID) error {
 	nodes := slices.Collect(s.host.State().Nodes)
-	found, err := service.Survey[string](ctx, s.host, callPrivileges, user)
-	if err != nil {
-		return err
-	}
-	return decide(user, nodes, found)
+	return decide(user, nodes, service.Survey(ctx, s.host, callPrivileges, string(user)))
 }
 
 // decide needs a response from every node that serves users, because a site may list its administrators on one frontend

@@ -17,11 +17,10 @@ import (
 // limit and do not report reaching it, so a list of this length counts as truncated.
 const maxPerNode = 10000
 
-// Names of the calls between nodes.
-const (
-	callList = "process-sessions"
-	callKick = "process-kick"
-	callFind = "process-session"
+var (
+	callList = service.Method[string, []admin.Session]{Name: "process-sessions", Access: service.Relayed}
+	callKick = service.Method[kickRequest, bool]{Name: "process-kick", Access: service.Relayed}
+	callFind = service.Method[string, []admin.Session]{Name: "process-session", Access: service.Relayed}
 )
 
 type kickRequest struct {
@@ -50,16 +49,16 @@ type Service struct {
 func (s *Service) Register(h *service.Host, canonical func(user string) string) {
 	s.host, s.canonical = h, canonical
 	h.Register(service.Service{Name: "sessions", Describe: s.describe, Calls: []service.Call{
-		service.Handle(callList, service.Relayed, func(_ context.Context, _ identity.Member, user string) ([]admin.Session, error) {
+		callList.Handle(func(_ context.Context, _ identity.Member, user string) ([]admin.Session, error) {
 			return s.listLocal(user), nil
 		}),
-		service.Handle(callFind, service.Relayed, func(_ context.Context, _ identity.Member, id string) (found []admin.Session, _ error) {
+		callFind.Handle(func(_ context.Context, _ identity.Member, id string) (found []admin.Session, _ error) {
 			for _, server := range s.local() {
 				found = append(found, slices.DeleteFunc(server.List(), func(session admin.Session) bool { return session.ID != id })...)
 			}
 			return found, nil
 		}),
-		service.Handle(callKick, service.Relayed, func(_ context.Context, _ identity.Member, req kickRequest) (bool, error) {
+		callKick.Handle(func(_ context.Context, _ identity.Member, req kickRequest) (bool, error) {
 			return s.kickLocal(req), nil
 		}),
 	}})
@@ -134,10 +133,7 @@ func (s *Service) Disconnect(match func(admin.Session) bool, reason string) (clo
 
 // List returns the sessions of one user, or of all if user is empty.
 func (s *Service) List(ctx context.Context, user string) (list admin.SessionList, err error) {
-	all, err := service.Survey[admin.Session](ctx, s.host, callList, user)
-	if err != nil {
-		return list, err
-	}
+	all := service.Survey(ctx, s.host, callList, user)
 	list.Sessions, list.Missing, list.Only = all.Items, all.Missing, all.Only
 	count := make(map[string]int)
 	for _, session := range list.Sessions {
@@ -150,17 +146,14 @@ func (s *Service) List(ctx context.Context, user string) (list admin.SessionList
 
 // Kick disconnects a session on whichever node has it.
 func (s *Service) Kick(ctx context.Context, id, reason, by string) (admin.KickAnswer, error) {
-	if found, err := service.Survey[admin.Session](ctx, s.host, callFind, id); err == nil && len(found.Items) > 0 {
+	if found := service.Survey(ctx, s.host, callFind, id); len(found.Items) > 0 {
 		session := found.Items[0]
 		admin.Describe(ctx, cmp.Or(session.User, session.Peer), session.Protocol+" session "+id)
 	}
-	replies, err := s.host.AskAll(ctx, callKick, kickRequest{id, reason, by})
-	if err != nil {
-		return admin.KickAnswer{}, err
-	}
+	replies := callKick.AskAll(ctx, s.host, kickRequest{id, reason, by})
 	for _, r := range replies {
-		if string(r.Body) == "true" {
-			return admin.KickAnswer{Node: r.Node}, nil
+		if r.Out {
+			return admin.KickAnswer{Node: r.Node.ID}, nil
 		}
 	}
 	e := &admin.Error{Code: http.StatusNotFound, Message: "no session " + id, Hint: "murderctl session list"}
@@ -173,16 +166,11 @@ func (s *Service) Kick(ctx context.Context, id, reason, by string) (admin.KickAn
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "GET", Path: "/v1/sessions", Access: admin.AccessRead,
-			Summary: "List the client sessions of the frontends, at most 10,000 per node. `truncated` names the nodes at that limit.",
-			Query:   []admin.Param{{Name: "user", Summary: "only this user's sessions"}, admin.AllParam}},
-			func(ctx context.Context, r *http.Request, _ admin.None) (admin.SessionList, error) {
-				return s.List(admin.Scoped(ctx, r), r.URL.Query().Get("user"))
-			}),
-		admin.JSON(admin.Route{Method: "DELETE", Path: "/v1/sessions/{id}", Event: "disconnected", Access: admin.AccessAdmin, Summary: "Disconnect a client session.",
-			Query: []admin.Param{{Name: "reason", Summary: "text that the client receives"}, {Name: "by", Summary: "the operator, for the log and the events"}}},
-			func(ctx context.Context, r *http.Request, _ admin.None) (admin.KickAnswer, error) {
-				return s.Kick(ctx, r.PathValue("id"), r.URL.Query().Get("reason"), admin.CallerOf(ctx).Operator(r.URL.Query().Get("by")))
-			}),
+		admin.ListSessions.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (admin.SessionList, error) {
+			return s.List(admin.Scoped(ctx, r), r.URL.Query().Get("user"))
+		}),
+		admin.KickSession.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (admin.KickAnswer, error) {
+			return s.Kick(ctx, r.PathValue("id"), r.URL.Query().Get("reason"), admin.CallerOf(ctx).Operator(r.URL.Query().Get("by")))
+		}),
 	}
 }

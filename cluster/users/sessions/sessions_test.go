@@ -9,11 +9,13 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
+	"murder/fsm"
 )
 
 func frontend(servers ...Server) *Service {
 	s := new(Service)
-	s.Register(&service.Host{ID: "f1", Role: identity.Frontend, Log: slog.New(slog.DiscardHandler), Member: func() bool { return true }}, strings.ToLower)
+	s.Register(&service.Host{ID: "f1", Role: identity.Frontend, Log: slog.New(slog.DiscardHandler), State: fsm.New().View,
+		Member: func() bool { return true }}, strings.ToLower)
 	for _, server := range servers {
 		s.Add(server)
 	}
@@ -50,7 +52,7 @@ func TestKickTriesEveryServer(t *testing.T) {
 	var audit results
 	client := admin.NewLocalClient(admin.NewAuditedHandler(Routes(s), &audit))
 	ctx := admin.WithCaller(t.Context(), admin.Caller{Name: "root", Access: admin.AccessAdmin, Delegate: true})
-	if got, err := admin.Call[admin.KickAnswer](ctx, client, "DELETE", "/v1/sessions/B?by=jane", nil); err != nil || got.Node != "f1" {
+	if got, err := admin.KickSession.At("B").With("by", "jane").Do(ctx, client); err != nil || got.Node != "f1" {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if len(audit) != 1 || audit[0].Subject != "u1" || audit[0].By != "jane" {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -17,9 +16,9 @@ import (
 	"murder/internal/atomicfile"
 )
 
-const (
-	callLine = "revoke-line"
+var callLine = service.Method[admin.RevokeRequest, []line]{Name: "revoke-line", Access: service.Relayed, NotToAgents: true}
 
+const (
 	commitTimeout = 3 * service.CallTimeout
 	// maxRecentLines bounds recentLines, which only has to outlast one round of commands.
 	maxRecentLines = 10_000
@@ -66,15 +65,15 @@ func (s *Service) ownLine(_ context.Context, _ identity.Member, req admin.Revoke
 }
 
 // revoke makes all frontends refuse their lines for a credential that murderctl has removed or replaced in one file.
-func (s *Service) revoke(ctx context.Context, _ *http.Request, req admin.RevokeRequest) (report admin.RevokeReport, _ error) {
+func (s *Service) revoke(ctx context.Context, req admin.RevokeRequest) (report admin.RevokeReport, _ error) {
 	admin.Describe(ctx, req.User)
 	if !s.host.Member() || s.host.Role == identity.Agent {
 		return report, outcome.Refuse("this node is not a frontend or coordinator of a cluster")
 	}
 
-	lines, err := service.Survey[line](ctx, s.host, callLine, req)
-	if err != nil || !slices.ContainsFunc(lines.Items, func(l line) bool { return l.SameFile }) { // then the file is a draft
-		return report, err
+	lines := service.Survey(ctx, s.host, callLine, req)
+	if !slices.ContainsFunc(lines.Items, func(l line) bool { return l.SameFile }) { // then the file is a draft
+		return report, nil
 	}
 
 	removed := func(c fsm.Credential) bool { return c.ID == req.Old && c.State == fsm.CredentialRemoved }

@@ -23,10 +23,12 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callAccount = "lock-account"
-	callEnforce = "lock-enforce"
+var (
+	callAccount = service.Method[string, []account]{Name: "lock-account", Access: service.Relayed, NotToAgents: true}
+	callEnforce = service.Method[string, []int]{Name: "lock-enforce", Access: service.Relayed, NotToAgents: true}
+)
 
+const (
 	maxReason = 256
 	// farewell is what clients are told. The reason is for administrators only.
 	farewell = "this account has been locked"
@@ -73,22 +75,22 @@ type account struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg = h, cfg
 	h.Register(service.Service{Name: "userlock", Run: s.watch, Calls: []service.Call{
-		service.Handle(callLine, service.Relayed, s.ownLine).NotToAgents(),
-		service.Handle(callAccount, service.Relayed, func(ctx context.Context, _ identity.Member, typed string) ([]account, error) {
+		callLine.Handle(s.ownLine),
+		callAccount.Handle(func(ctx context.Context, _ identity.Member, typed string) ([]account, error) {
 			ctx, cancel := context.WithTimeout(ctx, 2*service.CallTimeout)
 			defer cancel()
 			if name, known := cfg.Account(ctx, typed); name != "" {
 				return []account{s.withMailbox(typed, name, known)}, nil
 			}
 			return nil, nil
-		}).NotToAgents(),
-		service.Handle(callEnforce, service.Relayed, func(ctx context.Context, _ identity.Member, user string) ([]int, error) {
+		}),
+		callEnforce.Handle(func(ctx context.Context, _ identity.Member, user string) ([]int, error) {
 			cfg.Forget(user) // the stolen password must not work from the cache after the unlock
 			if _, err := h.Barrier(ctx); err != nil {
 				return nil, err
 			}
 			return []int{s.disconnect()}, nil
-		}).NotToAgents(),
+		}),
 	}})
 }
 
@@ -109,10 +111,7 @@ func (s *Service) withMailbox(typed, name string, known bool) account {
 
 // resolve asks the frontends, because only their sources know that two names are one account.
 func (s *Service) resolve(ctx context.Context, typed string) (account, error) {
-	found, err := service.Survey[account](ctx, s.host, callAccount, typed)
-	if err != nil {
-		return account{}, err
-	}
+	found := service.Survey(ctx, s.host, callAccount, typed)
 	if i := slices.IndexFunc(found.Items, func(a account) bool { return a.Known }); i >= 0 || len(found.Items) > 0 {
 		return found.Items[max(i, 0)], nil
 	}
@@ -161,7 +160,7 @@ func (s *Service) lock(ctx context.Context, req admin.LockRequest) (report admin
 	if err := s.host.Propose(ctx, fsm.LockUser{Lock: lock}); err != nil {
 		return report, err
 	}
-	return s.enforce(ctx, lock)
+	return s.enforce(ctx, lock), nil
 }
 
 func (s *Service) unlock(ctx context.Context, req admin.LockRequest) (report admin.LockReport, err error) {
@@ -190,17 +189,17 @@ func (s *Service) unlock(ctx context.Context, req admin.LockRequest) (report adm
 	if err := s.host.Propose(ctx, fsm.UnlockUser{User: lock.User}); err != nil {
 		return report, err
 	}
-	return s.enforce(ctx, lock)
+	return s.enforce(ctx, lock), nil
 }
 
 // enforce waits until every node has the latest locks, and reports those that have not confirmed it.
-func (s *Service) enforce(ctx context.Context, lock fsm.UserLock) (admin.LockReport, error) {
-	closed, err := service.Survey[int](ctx, s.host, callEnforce, lock.User)
+func (s *Service) enforce(ctx context.Context, lock fsm.UserLock) admin.LockReport {
+	closed := service.Survey(ctx, s.host, callEnforce, lock.User)
 	report := admin.LockReport{UserLock: describe(lock), Missing: closed.Missing, Only: closed.Only, Removed: membership.Unconfirmed(s.host.State())}
 	for _, n := range closed.Items {
 		report.Disconnected += n
 	}
-	return report, err
+	return report
 }
 
 func (s *Service) disconnect() int {
@@ -242,25 +241,16 @@ func describe(l fsm.UserLock) admin.UserLock {
 
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
-	post := func(path, event, summary string, do func(context.Context, admin.LockRequest) (admin.LockReport, error)) admin.Route {
-		return admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessHelpDesk, Event: event, Summary: summary},
-			func(ctx context.Context, _ *http.Request, req admin.LockRequest) (admin.LockReport, error) {
-				req.By = admin.CallerOf(ctx).Operator(req.By)
-				return do(ctx, req)
-			})
-	}
 	return []admin.Route{
-		post(admin.PathLock, "locked", "Refuse a user's logins on all frontends, and close their sessions. Mail is still delivered.", s.lock),
-		post(admin.PathUnlock, "unlocked", "Remove a user's lock. With `reset`, remove the user's token `binding` or `revocations` instead.", s.unlock),
-		admin.JSON(admin.Route{Method: "POST", Path: admin.PathRevoke, Access: admin.AccessAdmin, Event: "checked for credentials to revoke",
-			Summary: "Make all frontends refuse a line that was removed or replaced in one frontend's file of users or app passwords."}, s.revoke),
-		admin.JSON(admin.Route{Method: "GET", Path: admin.PathLocks, Access: admin.AccessRead, Summary: "List the locked users."},
-			func(context.Context, *http.Request, admin.None) ([]admin.UserLock, error) {
-				list := []admin.UserLock{}
-				for l := range s.host.State().UserLocks {
-					list = append(list, describe(l))
-				}
-				return list, nil
-			}),
+		admin.LockUser.Handle(s.lock),
+		admin.UnlockUser.Handle(s.unlock),
+		admin.RevokeCredential.Handle(s.revoke),
+		admin.ListLocks.Handle(func(context.Context, admin.None) ([]admin.UserLock, error) {
+			list := []admin.UserLock{}
+			for l := range s.host.State().UserLocks {
+				list = append(list, describe(l))
+			}
+			return list, nil
+		}),
 	}
 }

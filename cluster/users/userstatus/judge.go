@@ -344,7 +344,7 @@ func (f *facts) mail() verdict {
 	switch {
 	case p.Down != "":
 		return f.backendDown(admin.CheckMail, "LMTP", p.Down)
-	case strings.Contains(p.Reply, " 4.3.5 Namespace settings"):
+	case strings.Contains(p.Reply, " 4.3.5 "): // RFC 3463: incorrectly configured; Cyrus never sends it
 		v = notYet("settings_differ", "the namespace settings differ between nodes", "murderctl doctor")
 	case f.inbox == locate.NotFound && !f.majority:
 		return noMajority

@@ -23,20 +23,16 @@ import (
 )
 
 const (
-	locateLimit = 2 * time.Minute
 	// searchLimit ends a search before its request, so that what it has found is reported.
-	searchLimit = locateLimit - 10*time.Second
+	searchLimit = admin.LocateLimit - 10*time.Second
 	maxCopies   = 1000
 )
 
 // locateRoute has no call between nodes, so that a frontend cannot have the administrator's login used for it.
 func (s *Service) locateRoute() admin.Route {
-	return admin.JSON(admin.Route{Method: "POST", Path: "/v1/trace/locate", Access: admin.AccessAdmin, Timeout: locateLimit,
-		Summary: "Search a user's folders for a Message-ID, without changing a flag. Only a coordinator does this.",
-		Subject: "mail of", Event: "searched"},
-		func(ctx context.Context, _ *http.Request, req admin.LocateRequest) (admin.Located, error) {
-			return s.locateMessage(ctx, strings.TrimSpace(req.User), strings.TrimSpace(req.MessageID))
-		})
+	return admin.LocateMessage.Handle(func(ctx context.Context, req admin.LocateRequest) (admin.Located, error) {
+		return s.locateMessage(ctx, strings.TrimSpace(req.User), strings.TrimSpace(req.MessageID))
+	})
 }
 
 func (s *Service) locateMessage(ctx context.Context, name, id string) (l admin.Located, err error) {

@@ -28,26 +28,13 @@ const (
 )
 
 func (s *Service) traceRoute() admin.Route {
-	return admin.JSON(admin.Route{Method: "GET", Path: "/v1/trace", Access: admin.AccessRead, Timeout: time.Minute,
-		Summary: "Search the recent deliveries and refusals of all frontends. All parameters that are given must match.",
-		Query: []admin.Param{
-			{Name: "any", Summary: "a Message-ID, queue ID, sender or recipient"},
-			{Name: "message_id", Summary: "with or without angle brackets"},
-			{Name: "queue_id", Summary: "the MTA's"},
-			{Name: "from", Summary: "an envelope sender, or @DOMAIN"},
-			{Name: "to", Summary: "an address, a user name, or @DOMAIN"},
-			{Name: "unprotected", Summary: "a backend: its mail that was acknowledged with one copy since the pair was last protected"},
-			{Name: "since", Summary: "an RFC 3339 time"},
-			{Name: "until", Summary: "an RFC 3339 time"},
-			{Name: "limit", Summary: "100 by default, at most 250"},
-		}},
-		func(ctx context.Context, r *http.Request, _ admin.None) (admin.Trace, error) {
-			q, err := parseTraceQuery(r.URL.Query())
-			if err != nil {
-				return admin.Trace{}, err
-			}
-			return s.trace(ctx, q)
-		})
+	return admin.TraceMail.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (admin.Trace, error) {
+		q, err := parseTraceQuery(r.URL.Query())
+		if err != nil {
+			return admin.Trace{}, err
+		}
+		return s.trace(ctx, q)
+	})
 }
 
 func (s *Service) trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, error) {
@@ -66,12 +53,9 @@ func (s *Service) trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, e
 		}
 	}
 
-	survey, err := searchInRounds(ctx, q, func(ctx context.Context, req traceRequest) (service.Surveyed[traceReport], error) {
-		return service.Survey[traceReport](ctx, s.host, callTrace, req)
+	survey := searchInRounds(ctx, q, func(ctx context.Context, req traceRequest) service.Surveyed[traceReport] {
+		return service.Survey(ctx, s.host, callTrace, req)
 	})
-	if err != nil {
-		return admin.Trace{}, err
-	}
 
 	t := mergeTrace(q, survey)
 	if q.Unprotected == "" { // that list is fetched in many pages

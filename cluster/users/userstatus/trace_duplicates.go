@@ -54,7 +54,7 @@ func (s *Service) markDuplicates(ctx context.Context, deliveries []admin.Deliver
 
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	survey, _ := service.Survey[arrival](ctx, s.host, callEarlier, arrivals) // the trace is useful without it
+	survey := service.Survey(ctx, s.host, callEarlier, arrivals) // the trace is useful without it
 	markRepeats(deliveries, append(arrivals, survey.Items...))
 }
 

@@ -39,11 +39,11 @@ type traceReport struct {
 
 // searchInRounds repeats a survey while frontends make progress. One that stalls or fails keeps its TimedOut.
 func searchInRounds(ctx context.Context, q admin.TraceQuery,
-	survey func(context.Context, traceRequest) (service.Surveyed[traceReport], error)) (service.Surveyed[traceReport], error) {
+	survey func(context.Context, traceRequest) service.Surveyed[traceReport]) service.Surveyed[traceReport] {
 	ctx, cancel := context.WithTimeout(ctx, traceLimit)
 	defer cancel()
 
-	all, err := survey(ctx, traceRequest{TraceQuery: q})
+	all := survey(ctx, traceRequest{TraceQuery: q})
 	resume := make(map[string]unsearched)
 	for _, r := range all.Items {
 		if !r.TimedOut.IsZero() {
@@ -51,9 +51,8 @@ func searchInRounds(ctx context.Context, q admin.TraceQuery,
 		}
 	}
 
-	for err == nil && len(resume) > 0 && ctx.Err() == nil {
-		var round service.Surveyed[traceReport]
-		round, err = survey(ctx, traceRequest{q, resume})
+	for len(resume) > 0 && ctx.Err() == nil {
+		round := survey(ctx, traceRequest{q, resume})
 
 		next := make(map[string]unsearched)
 		for _, older := range round.Items {
@@ -70,7 +69,7 @@ func searchInRounds(ctx context.Context, q admin.TraceQuery,
 		}
 		resume = next
 	}
-	return all, err
+	return all
 }
 
 // extend adds the report of the next round.

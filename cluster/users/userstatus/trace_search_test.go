@@ -51,23 +51,26 @@ func TestSearchContinuesAfterATimeout(t *testing.T) {
 
 	for second, want := range map[string]int{"finishes": 6, "stalls": 3, "fails": 3} {
 		q, rounds := admin.TraceQuery{To: "jane", Limit: 20}, 0
-		survey, err := searchInRounds(t.Context(), q, func(ctx context.Context, req traceRequest) (service.Surveyed[traceReport], error) {
+		survey := searchInRounds(t.Context(), q, func(ctx context.Context, req traceRequest) service.Surveyed[traceReport] {
 			rounds++
 			if rounds == 1 || second == "stalls" {
 				ctx = expired
 			}
 			reports, err := s.searchRecords(ctx, identity.Member{}, overTheWire(t, req))
+			if err != nil {
+				t.Fatal(err)
+			}
 			if rounds > 1 && second == "fails" {
 				reports = nil
 			}
 			released := traceReport{Source: admin.TraceSource{Node: "f2"}, Deliveries: []admin.Delivery{{}}}
-			return service.Surveyed[traceReport]{Items: overTheWire(t, append(reports, released))}, err
+			return service.Surveyed[traceReport]{Items: overTheWire(t, append(reports, released))}
 		})
 
 		got, complete := mergeTrace(q, survey), second == "finishes"
-		if err != nil || rounds != 2 || len(got.Deliveries) != want || got.TimedOut == complete || (len(got.Warnings) == 0) != complete ||
+		if rounds != 2 || len(got.Deliveries) != want || got.TimedOut == complete || (len(got.Warnings) == 0) != complete ||
 			got.Frontends[0].Since.Before(s.started) != complete {
-			t.Errorf("the second of %d rounds %s: %+v (%v)", rounds, second, got, err)
+			t.Errorf("the second of %d rounds %s: %+v", rounds, second, got)
 		}
 	}
 }
@@ -76,13 +79,13 @@ func TestEndlessSearchTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		r := traceReport{TimedOut: began}
-		survey, err := searchInRounds(t.Context(), admin.TraceQuery{}, func(context.Context, traceRequest) (service.Surveyed[traceReport], error) {
+		survey := searchInRounds(t.Context(), admin.TraceQuery{}, func(context.Context, traceRequest) service.Surveyed[traceReport] {
 			time.Sleep(2 * time.Second)
 			r.Rest[recent.Deliveries].File--
-			return service.Surveyed[traceReport]{Items: []traceReport{r}}, nil
+			return service.Surveyed[traceReport]{Items: []traceReport{r}}
 		})
-		if err != nil || time.Since(began) != 46*time.Second || !mergeTrace(admin.TraceQuery{}, survey).TimedOut {
-			t.Errorf("after %v: %+v (%v)", time.Since(began), survey, err)
+		if time.Since(began) != 46*time.Second || !mergeTrace(admin.TraceQuery{}, survey).TimedOut {
+			t.Errorf("after %v: %+v", time.Since(began), survey)
 		}
 	})
 }

@@ -45,9 +45,9 @@ func (s *Service) Try(ctx context.Context, q admin.UserQuestion) (admin.UserTria
 	if at < 0 {
 		return admin.UserTrial{}, errNoSources
 	}
-	var t admin.UserTrial
-	node, _ := s.host.State().Node(reports[at].Node)
-	if err := s.host.Call(ctx, node.ID, node.Address, callTrial, q, &t); err != nil {
+	node := s.host.Node(reports[at].Node)
+	t, err := callTrial.Call(ctx, s.host, node, q)
+	if err != nil {
 		return t, &admin.Error{Code: http.StatusConflict, Message: node.ID + " did not run the test: " + err.Error(), Hint: errNoSources.Hint}
 	}
 	t.Notes = append(t.Notes, "tested on "+node.ID)

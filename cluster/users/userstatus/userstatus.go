@@ -8,7 +8,6 @@ package userstatus
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
@@ -28,14 +27,13 @@ import (
 	"murder/internal/recent"
 )
 
-// Names of the calls between nodes.
-const (
-	callStatus  = "user-status"
-	callReport  = "user-status-report"
-	callProbe   = "user-status-probe"
-	callTrial   = "user-test"
-	callTrace   = "trace"
-	callEarlier = "trace-earlier"
+var (
+	callStatus  = service.Method[string, admin.UserStatus]{Name: "user-status", Access: service.AnyMember}
+	callReport  = service.Method[string, *report]{Name: "user-status-report", Access: service.Coordinators, NotToAgents: true}
+	callProbe   = service.Method[probeRequest, probeResult]{Name: "user-status-probe", Access: service.Coordinators, NotToAgents: true}
+	callTrial   = service.Method[admin.UserQuestion, admin.UserTrial]{Name: "user-test", Access: service.Coordinators, NotToAgents: true}
+	callTrace   = service.Method[traceRequest, []traceReport]{Name: "trace", Access: service.Relayed, NotToAgents: true}
+	callEarlier = service.Method[[]arrival, []arrival]{Name: "trace-earlier", Access: service.Relayed, NotToAgents: true}
 )
 
 const (
@@ -81,33 +79,30 @@ type Service struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.started = h, cfg, time.Now()
 	h.Register(service.Service{Name: "user status", Findings: s.traceFindings, Calls: []service.Call{
-		service.Handle(callStatus, service.AnyMember, func(ctx context.Context, peer identity.Member, name string) (admin.UserStatus, error) {
+		callStatus.Handle(func(ctx context.Context, peer identity.Member, name string) (admin.UserStatus, error) {
 			if err := checkName(name); err != nil {
 				return admin.UserStatus{}, err
 			}
 			return s.gather(ctx, peer.Role, name, func() bool { return s.majority(ctx) })
 		}),
-		service.Handle(callReport, service.Coordinators, func(ctx context.Context, _ identity.Member, name string) (*report, error) {
+		callReport.Handle(func(ctx context.Context, _ identity.Member, name string) (*report, error) {
 			return s.report(ctx, name), nil
-		}).NotToAgents(),
-		service.Handle(callTrace, service.Relayed, s.searchRecords).NotToAgents(),
-		service.Handle(callEarlier, service.Relayed, s.searchEarlier).NotToAgents(),
-		service.Handle(callTrial, service.Coordinators, s.tryForCoordinator).NotToAgents(),
-		service.Handle(callProbe, service.Coordinators, func(ctx context.Context, _ identity.Member, req probeRequest) (probeResult, error) {
+		}),
+		callTrace.Handle(s.searchRecords),
+		callEarlier.Handle(s.searchEarlier),
+		callTrial.Handle(s.tryForCoordinator),
+		callProbe.Handle(func(ctx context.Context, _ identity.Member, req probeRequest) (probeResult, error) {
 			return s.probe(ctx, req)
-		}).NotToAgents(),
+		}),
 	}})
 }
 
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
-		admin.JSON(admin.Route{Method: "GET", Path: "/v1/users/status", Access: admin.AccessRead,
-			Summary: "Check whether a user can log in, receive mail, edit filters and change folders, and list recent deliveries and logins.",
-			Query:   []admin.Param{{Name: "user", Summary: "a login name or a mail address"}}},
-			func(ctx context.Context, r *http.Request, _ admin.None) (admin.UserStatus, error) {
-				return s.Status(ctx, r.URL.Query().Get("user"))
-			}),
+		admin.GetUserStatus.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (admin.UserStatus, error) {
+			return s.Status(ctx, r.URL.Query().Get("user"))
+		}),
 		s.traceRoute(),
 		s.locateRoute(),
 	}
@@ -129,7 +124,7 @@ func (s *Service) Status(ctx context.Context, name string) (status admin.UserSta
 	if majority {
 		ctx, cancel := context.WithTimeout(ctx, 2*askLimit+probeLimit+time.Second)
 		defer cancel()
-		if s.host.CallLeader(ctx, callStatus, name, &status) == nil {
+		if status, err := callStatus.Leader(ctx, s.host, name); err == nil {
 			return status, nil
 		}
 	}
@@ -252,21 +247,13 @@ func (s *Service) presence(ctx context.Context, server mbox.Server, inbox mbox.N
 func (s *Service) reports(ctx context.Context, name string) (reports []report, missing map[string]string) {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	replies, err := s.host.AskAll(ctx, callReport, name)
-	if err != nil {
-		return nil, map[string]string{s.host.ID: err.Error()}
-	}
 	missing = make(map[string]string)
-	for _, reply := range replies {
-		var r *report
-		if reply.Err == nil {
-			reply.Err = json.Unmarshal(reply.Body, &r)
-		}
-		if r != nil && reply.Err == nil {
-			r.Node = reply.Node
-			reports = append(reports, *r)
-		} else if node, _ := s.host.State().Node(reply.Node); node.Role == fsm.RoleFrontend {
-			missing[reply.Node] = cmp.Or(reply.Err, errNotServing).Error()
+	for _, r := range callReport.AskAll(ctx, s.host, name) {
+		if r.Out != nil && r.Err == nil {
+			r.Out.Node = r.Node.ID
+			reports = append(reports, *r.Out)
+		} else if r.Node.Role == fsm.RoleFrontend {
+			missing[r.Node.ID] = cmp.Or(r.Err, errNotServing).Error()
 		}
 	}
 	return reports, missing
@@ -301,12 +288,12 @@ func (s *Service) probes(ctx context.Context, f *facts) map[string]probeResult {
 	return results
 }
 
-func (s *Service) probeAt(ctx context.Context, id string, req probeRequest) (result probeResult) {
+func (s *Service) probeAt(ctx context.Context, id string, req probeRequest) probeResult {
 	ctx, cancel := context.WithTimeout(ctx, probeLimit+time.Second)
 	defer cancel()
 
-	node, _ := s.host.State().Node(id)
-	if err := s.host.Call(ctx, id, node.Address, callProbe, req, &result); err != nil {
+	result, err := callProbe.Call(ctx, s.host, s.host.Node(id), req)
+	if err != nil {
 		return probeResult{Untested: id + " did not run the test: " + err.Error()}
 	}
 	return result

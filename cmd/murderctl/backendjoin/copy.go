@@ -7,7 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/fsm"
 	"murder/internal/cyrushost"
 	"murder/internal/mbox"
@@ -24,7 +25,7 @@ const (
 	maxStalledSeconds = 60
 )
 
-func copied(lag failover.Lag) bool { return lag.Complete && lag.Known() }
+func copied(lag supervisor.Lag) bool { return lag.Complete && lag.Known() }
 
 func (j *Join) needsCopy() bool {
 	return j.Site.Replica != "" && !j.Site.Fenced && (j.state.CopyDue || j.state.Copy != copyPosition{} || !j.protected && !copied(j.lag))
@@ -34,7 +35,7 @@ func (j *Join) needsCopy() bool {
 func (j *Join) AwaitsCopy() bool { return j.Site.Primary != "" && !j.host.HasMail && !copied(j.lag) }
 
 // checkNotNewer protects the replica, because sync_client -u deletes the folders that only it has (sync_support.c, do_user_main).
-func checkNotNewer(lag failover.Lag) error {
+func checkNotNewer(lag supervisor.Lag) error {
 	switch {
 	case lag.Restored:
 		return errors.New("the replica has newer data than this server, as after a restore from a backup: follow murderctl doctor")
@@ -45,7 +46,7 @@ func checkNotNewer(lag failover.Lag) error {
 }
 
 // copyObstacle returns what the copy must wait for. A replica that is in use could be ahead, and a new leader does not know that yet.
-func copyObstacle(lag failover.Lag, inUse bool) string {
+func copyObstacle(lag supervisor.Lag, inUse bool) string {
 	switch {
 	case lag.ReplicaError != "":
 		return fmt.Sprintf("the leader cannot use the replica: %.200q", lag.ReplicaError)
@@ -79,7 +80,7 @@ func (j *Join) awaitReplica(ctx context.Context) error {
 
 // awaitPacedCopy leaves the messages of a synchronous pair to the leader, which copies them in parts. sync_client -u locks a user
 // for the whole copy (sync_support.c, sync_do_user). Mail for that user stops rolling replication, and all deliveries wait for that.
-func awaitPacedCopy(ctx context.Context, read func(context.Context) (failover.Status, error), progress func(string, ...any)) error {
+func awaitPacedCopy(ctx context.Context, read func(context.Context) (pairstatus.Status, error), progress func(string, ...any)) error {
 	for stalled := 0; stalled < maxStalledSeconds; {
 		pair, err := read(ctx)
 		if err != nil || pair.Sync == fsm.SyncOff || pair.Protection == nil || pair.Protection.Status == "in" {

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -21,6 +20,8 @@ import (
 	"murder/cluster/backends/enroll"
 	"murder/cluster/members/jointoken"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/internal/config"
 	"murder/internal/cyrusconf"
 	"murder/internal/cyrusconf/merge"
@@ -68,7 +69,7 @@ type Join struct {
 	mailboxes []mbox.Name
 	agent     admin.Status // zero unless it runs
 	running   bool         // Cyrus
-	lag       failover.Lag
+	lag       supervisor.Lag
 	protected bool // its pair; unlike the lag, that is still known after an election
 
 	// Where Cyrus is installed.
@@ -203,37 +204,37 @@ func (j *Join) inspectSite(ctx context.Context) (err error) {
 		return err
 	}
 	pair, err := j.readPair(ctx)
-	j.lag, j.protected = *cmp.Or(pair.Lag, new(failover.Lag)), pair.Protected
+	j.lag, j.protected = *cmp.Or(pair.Lag, new(supervisor.Lag)), pair.Protected
 	return err
 }
 
 func (j *Join) readSite(ctx context.Context, server string) (enroll.Site, error) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
-	return admin.Call[enroll.Site](ctx, j.o.Agent, "GET", enroll.PathSite+"?server="+url.QueryEscape(server), nil)
+	return enroll.GetSite.With("server", server).Do(ctx, j.o.Agent)
 }
 
-func (j *Join) readPairs(ctx context.Context) ([]failover.Status, error) {
+func (j *Join) readPairs(ctx context.Context) ([]pairstatus.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
-	return admin.Call[[]failover.Status](ctx, j.o.Agent, "GET", failover.PathReplicas, nil)
+	return failover.ListPairs.Do(ctx, j.o.Agent)
 }
 
 // readPair returns a zero status if this server is in no pair.
-func (j *Join) readPair(ctx context.Context) (failover.Status, error) {
+func (j *Join) readPair(ctx context.Context) (pairstatus.Status, error) {
 	pairs, err := j.readPairs(ctx)
 	for _, pair := range pairs {
 		if pair.Backend == cmp.Or(string(j.Site.Primary), j.Site.Cyrus.Name) {
 			return pair, nil
 		}
 	}
-	return failover.Status{}, err
+	return pairstatus.Status{}, err
 }
 
-func (j *Join) readLag(ctx context.Context) (failover.Lag, error) {
+func (j *Join) readLag(ctx context.Context) (supervisor.Lag, error) {
 	pair, err := j.readPair(ctx)
 	if pair.Lag == nil {
-		return failover.Lag{}, err
+		return supervisor.Lag{}, err
 	}
 	return *pair.Lag, nil
 }

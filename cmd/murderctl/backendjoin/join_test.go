@@ -12,7 +12,8 @@ import (
 	"time"
 
 	"murder/cluster/backends/enroll"
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/pairs/syncrep"
 	"murder/fsm"
 	"murder/internal/config"
@@ -120,11 +121,11 @@ func TestCopyWaitsForTheLeader(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			read := func(context.Context) (failover.Status, error) {
+			read := func(context.Context) (pairstatus.Status, error) {
 				if time.Since(began) >= copyTime {
 					c.protection.Status = "in"
 				}
-				return failover.Status{Sync: c.mode, Protection: c.protection, Lag: &failover.Lag{}}, nil
+				return pairstatus.Status{Sync: c.mode, Protection: c.protection, Lag: &supervisor.Lag{}}, nil
 			}
 
 			err := awaitPacedCopy(t.Context(), read, func(string, ...any) {})
@@ -136,17 +137,17 @@ func TestCopyWaitsForTheLeader(t *testing.T) {
 }
 
 func TestCopyProtectsTheReplica(t *testing.T) {
-	ahead := failover.Lag{Complete: true}
+	ahead := supervisor.Lag{Complete: true}
 	ahead.Ahead.Count = 1
 	for name, c := range map[string]struct {
-		lag                   failover.Lag
+		lag                   supervisor.Lag
 		inUse, waits, refuses bool
 	}{
 		"new replica":      {},
 		"new leader":       {inUse: true, waits: true},
-		"compared":         {lag: failover.Lag{Complete: true}, inUse: true},
-		"hung replica":     {lag: failover.Lag{ReplicaError: "timeout"}, waits: true},
-		"restored backend": {lag: failover.Lag{Restored: true}, refuses: true},
+		"compared":         {lag: supervisor.Lag{Complete: true}, inUse: true},
+		"hung replica":     {lag: supervisor.Lag{ReplicaError: "timeout"}, waits: true},
+		"restored backend": {lag: supervisor.Lag{Restored: true}, refuses: true},
 		"replica ahead":    {lag: ahead, inUse: true, refuses: true},
 	} {
 		obstacle, err := copyObstacle(c.lag, c.inUse), checkNotNewer(c.lag)

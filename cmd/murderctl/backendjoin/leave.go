@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -153,8 +152,7 @@ func (l *Leave) consultCluster(ctx context.Context) (err error) {
 
 	limited, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
-	path := backends.PathLeave + "?server=" + url.QueryEscape(l.state.Name)
-	l.cluster, err = admin.Call[admin.LeaveReport](limited, l.j.o.Agent, "GET", path, nil)
+	l.cluster, err = backends.GetLeavePlan.With("server", l.state.Name).Do(limited, l.j.o.Agent)
 	if err != nil {
 		return l.withoutCluster(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/internal/config"
 	"murder/internal/cyrusconf"
 	"murder/internal/cyrushost"
@@ -159,7 +160,7 @@ func (l *Leave) endMembership(ctx context.Context) (err error) {
 	limited, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	if !exists(marker) {
-		err = l.j.o.Agent.Remove(limited, l.j.agent.Node)
+		_, err = admin.RemoveNode.At(l.j.agent.Node).Do(limited, l.j.o.Agent)
 	}
 	for !exists(marker) {
 		if expired := sleep.OrError(limited, time.Second/5); expired != nil {

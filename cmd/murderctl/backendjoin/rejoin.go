@@ -7,7 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairjob"
+	"murder/cluster/pairs/pairstatus"
 	"murder/internal/sleep"
 )
 
@@ -38,13 +39,13 @@ func (j *Join) awaitRejoin(ctx context.Context) error {
 }
 
 // rejoinProgress returns "" once the server is no longer fenced.
-func rejoinProgress(pairs []failover.Status, server string) (string, error) {
-	i := slices.IndexFunc(pairs, func(s failover.Status) bool { return s.Backend == server && s.State != failover.StateActive })
+func rejoinProgress(pairs []pairstatus.Status, server string) (string, error) {
+	i := slices.IndexFunc(pairs, func(s pairstatus.Status) bool { return s.Backend == server && s.State != pairstatus.StateActive })
 	if i < 0 {
 		return "", nil
 	}
 
-	job := cmp.Or(pairs[i].Job, &failover.Job{Finished: true})
+	job := cmp.Or(pairs[i].Job, &pairjob.Job{Finished: true})
 	switch r := job.Recovery; {
 	case job.Finished:
 		return "", fmt.Errorf("the copy has stopped (%.300q): on a coordinator, follow murderctl doctor", cmp.Or(job.Error, "some users were left out"))

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/internal/cyrusconf"
 	"murder/internal/cyrushost"
 	"murder/internal/sleep"
@@ -61,7 +62,7 @@ func (j *Join) startAgent(ctx context.Context) error {
 		if err := restart(ctx, agentUnit); err != nil { // its file may have been corrected since the last attempt
 			return err
 		}
-		if err := j.o.Agent.JoinWithin(ctx, j.agentToken, time.Minute); err != nil {
+		if _, err := admin.JoinCluster.Call(ctx, j.o.Agent, admin.JoinRequest{Token: j.agentToken, Timeout: time.Minute}); err != nil {
 			return fmt.Errorf("the agent has not joined, so Cyrus was not changed: %w; check that this host's cluster ports "+
 				"(7401 and 7402 by default) are open, and cluster.advertise and node.id in the agent's murderd.toml", err)
 		}

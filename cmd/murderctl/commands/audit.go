@@ -41,7 +41,7 @@ func (c *ctl) reportAction(cmd *cobra.Command, a admin.Action) (admin.SiteEvent,
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), min(c.timeout, reportTimeout))
 	defer cancel()
-	e, err := admin.Call[admin.SiteEvent](ctx, client, http.MethodPost, "/v1/events", a)
+	e, err := admin.ReportAction.Call(ctx, client, a)
 	if refusal, ok := errors.AsType[*admin.Error](err); ok && refusal.Code == http.StatusNotFound {
 		return e, errors.New("--addr is not the node's admin socket")
 	}

@@ -18,7 +18,7 @@ import (
 func TestMain(m *testing.M) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /v1/events", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })
-	mux.HandleFunc("POST "+admin.PathRevoke, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "{}") })
+	mux.HandleFunc("POST "+admin.RevokeCredential.Path, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "{}") })
 	node := httptest.NewServer(mux)
 	defer node.Close()
 	os.Setenv("MURDER_ADMIN", node.URL)

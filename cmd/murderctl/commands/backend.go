@@ -46,10 +46,10 @@ func given[T any](cmd *cobra.Command, flag string, value *T) *T {
 	return value
 }
 
-// postBackend calls a route of the backend registry.
-func postBackend[Out, In any](c *ctl, cmd *cobra.Command, path string, in In) (out Out, err error) {
+// post sends one request, and waits for as long as the node works on it.
+func post[In, Out any](c *ctl, cmd *cobra.Command, e admin.Endpoint[In, Out], in In) (out Out, err error) {
 	err = c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {
-		out, err = admin.Call[Out](ctx, client, "POST", path, in)
+		out, err = e.Call(ctx, client, in)
 		return err
 	})
 	return out, err
@@ -95,7 +95,7 @@ func newBackendAdd(c *ctl) *cobra.Command {
 		}
 		req := admin.BackendAddition{BackendChange: change(args[0]), MUPDATEServer: *server}
 		req.Drain = given(cmd, "drain", drain)
-		out, err := postBackend[admin.BackendCredentials](c, cmd, backends.PathAdd, req)
+		out, err := post(c, cmd, backends.Add, req)
 		if err != nil {
 			return err
 		}
@@ -111,7 +111,7 @@ func newBackendAdd(c *ctl) *cobra.Command {
 		out.Notes = append(out.Notes, "The password is shown only once. Each option replaces a line of the same name.")
 		return c.showCredentials(cmd, out, "# imapd.conf\n"+out.ImapdConf+"\n# cyrus.conf\n"+out.CyrusConf)
 	}
-	return c.repeatable(cmd, "if-not-exists", "succeed, and change nothing, if the backend is already registered", "is registered already")
+	return c.repeatable(cmd, "if-not-exists", "succeed, and change nothing, if the backend is already registered", isRegistered)
 }
 
 func (c *ctl) showCredentials(cmd *cobra.Command, out admin.BackendCredentials, text string) error {
@@ -137,15 +137,15 @@ func newBackendRotatePassword(c *ctl) *cobra.Command {
 	grace := cmd.Flags().Duration("grace", 0, "`time` for which the old password still works after the first login with the new one")
 	revoke := cmd.Flags().Bool("revoke", false, "refuse the old password at once")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var req struct {
+		type rotation struct {
 			admin.BackendRotation
 			Essential []string `json:"essential,omitempty"`
 		}
-		req.BackendRotation = admin.BackendRotation{Server: args[0], GraceSeconds: int64(*grace / time.Second), Revoke: *revoke, By: operatorName()}
+		req := rotation{BackendRotation: admin.BackendRotation{Server: args[0], GraceSeconds: int64(*grace / time.Second), Revoke: *revoke, By: operatorName()}}
 		if *revoke {
 			req.Essential = []string{"revoke"} // an older node would ignore the field, and keep the password valid
 		}
-		out, err := postBackend[admin.BackendCredentials](c, cmd, backends.PathPassword, req)
+		out, err := post(c, cmd, admin.Endpoint[rotation, admin.BackendCredentials](backends.RotatePassword), req)
 		if err != nil {
 			return err
 		}
@@ -169,7 +169,7 @@ func newBackendRename(c *ctl) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		change := admin.Change{Action: "rename", From: args[0], To: args[1]}
 		return c.planBackend(cmd, *yes, change, "renamed", func(apply bool) (admin.BackendReport, error) {
-			return postBackend[admin.BackendReport](c, cmd, backends.PathRename,
+			return post(c, cmd, backends.Rename,
 				admin.BackendRename{Old: args[0], New: args[1], Host: *host, Merge: *merge, Apply: apply, By: operatorName()})
 		})
 	}
@@ -186,7 +186,7 @@ func newBackendRemove(c *ctl) *cobra.Command {
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return c.planBackend(cmd, *yes, admin.Change{Action: "remove", From: args[0]}, "removed", func(apply bool) (admin.BackendReport, error) {
-			return postBackend[admin.BackendReport](c, cmd, backends.PathRemove, admin.BackendRemoval{Server: args[0], Apply: apply, By: operatorName()})
+			return post(c, cmd, backends.Remove, admin.BackendRemoval{Server: args[0], Apply: apply, By: operatorName()})
 		})
 	}
 	return cmd

@@ -34,7 +34,7 @@ func newReplicaAuto(c *ctl) *cobra.Command {
 			return codedError{errors.New("--after must be at least 1s"), 2}
 		}
 		req := failover.Request{Backend: args[0], AutoSeconds: int(after.Seconds()), AutoFence: *fence, By: operatorName()}
-		report, err := postBackend[failover.Report](c, cmd, failover.PathAuto, req)
+		report, err := post(c, cmd, failover.SetAuto, req)
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func newBackendTestFence(c *ctl) *cobra.Command {
 		if !cmd.Flags().Changed("timeout") {
 			c.timeout = 3 * time.Minute // the program may take two
 		}
-		report, err := c.applyFailover(cmd, *yes, failover.PathTestFence, failover.Request{Backend: args[0]})
+		report, err := c.applyFailover(cmd, *yes, failover.TestFence, failover.Request{Backend: args[0]})
 		if err != nil {
 			return err
 		}

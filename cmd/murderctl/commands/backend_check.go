@@ -41,7 +41,7 @@ func (c *ctl) checkBackends(cmd *cobra.Command, server string) (checkup.CheckRep
 	req := checkup.CheckRequest{Server: server}
 	var report checkup.CheckReport
 	err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
-		report, err = admin.Call[checkup.CheckReport](ctx, client, "POST", "/v1/backend-checks", req)
+		report, err = checkup.Check.Call(ctx, client, req)
 		return err
 	})
 	if err != nil {
@@ -62,7 +62,7 @@ func (c *ctl) checkBackends(cmd *cobra.Command, server string) (checkup.CheckRep
 func (c *ctl) runRound(cmd *cobra.Command, server string, accept ...string) backendcheck.Result {
 	var r reconcile.Report
 	err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
-		r, err = reconcile.Run(ctx, client, server, accept...)
+		r, err = reconcile.Run.Call(ctx, client, reconcile.RoundRequest{Server: server, Accept: accept})
 		return err
 	})
 	if err != nil {

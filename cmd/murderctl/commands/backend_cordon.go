@@ -27,7 +27,7 @@ func (c *ctl) cordonCommand(verb, short string, cordoned bool, result string) *c
 		Use: verb + " BACKEND", Short: short, Args: cobra.ExactArgs(1),
 		Example: "  murderctl backend " + verb + " be1.example.org",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			list, err := postBackend[admin.BackendList](c, cmd, backends.PathSet, admin.BackendChange{Server: args[0], Drain: &cordoned, By: operatorName()})
+			list, err := post(c, cmd, backends.Set, admin.BackendChange{Server: args[0], Drain: &cordoned, By: operatorName()})
 			if err != nil {
 				return err
 			}
@@ -58,7 +58,7 @@ func newBackendReconcile(c *ctl) *cobra.Command {
 			}
 			if len(servers) == 0 {
 				err := c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-					list, err := client.Backends(ctx)
+					list, err := admin.ListBackends.Do(ctx, client)
 					for _, b := range list.Backends {
 						if b.ReplicaOf == "" && !b.Fenced {
 							servers = append(servers, b.Server)

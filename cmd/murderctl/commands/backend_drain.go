@@ -61,7 +61,7 @@ func (c *ctl) balanceCommand(cmd *cobra.Command, q *drain.Query) *cobra.Command 
 		q.By = operatorName()
 		var p drain.Preview
 		err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
-			p, err = drain.Plan(ctx, client, *q)
+			p, err = drain.Plan.Call(ctx, client, *q)
 			return err
 		})
 		if _, refused := errors.AsType[*admin.Error](err); err != nil && !refused {
@@ -117,7 +117,7 @@ func (c *ctl) startBalance(cmd *cobra.Command, p drain.Preview, q *drain.Query, 
 	}
 	var started move.PlanStatus
 	err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
-		started, err = drain.Apply(ctx, client, drain.Start{Query: *q, Fingerprint: p.Fingerprint})
+		started, err = drain.Apply.Call(ctx, client, drain.Start{Query: *q, Fingerprint: p.Fingerprint})
 		return err
 	})
 	if err != nil || len(p.Moves) == 0 {

@@ -13,6 +13,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairjob"
+	"murder/cluster/pairs/pairstatus"
 	"murder/cmd/murderctl/output"
 	"murder/fsm"
 )
@@ -22,9 +24,9 @@ func newBackendReplica(c *ctl) *cobra.Command {
 		newReplicaDismiss(c))
 }
 
-func (c *ctl) replicas(cmd *cobra.Command) (list []failover.Status, err error) {
+func (c *ctl) replicas(cmd *cobra.Command) (list []pairstatus.Status, err error) {
 	err = c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-		list, err = admin.Call[[]failover.Status](ctx, client, "GET", failover.PathReplicas, nil)
+		list, err = failover.ListPairs.Do(ctx, client)
 		return err
 	})
 	return list, err
@@ -57,14 +59,14 @@ func newReplicaList(c *ctl) *cobra.Command {
 	}
 }
 
-func describeAuto(s failover.Status) string {
+func describeAuto(s pairstatus.Status) string {
 	if s.AutoSeconds == 0 {
 		return ""
 	}
 	return fmt.Sprint("after ", time.Duration(s.AutoSeconds)*time.Second)
 }
 
-func describeJob(j *failover.Job) string {
+func describeJob(j *pairjob.Job) string {
 	if j == nil {
 		return ""
 	}
@@ -82,7 +84,7 @@ func describeJob(j *failover.Job) string {
 	return text + jobTrouble(j)
 }
 
-func jobTrouble(j *failover.Job) string {
+func jobTrouble(j *pairjob.Job) string {
 	recovering := j.Step == "recovering" || j.Recovery != nil && j.Recovery.Users > 0
 	if j.Error == "" || j.State == "running" && recovering { // that of an earlier attempt
 		return ""
@@ -100,7 +102,7 @@ func newReplicaSet(c *ctl) *cobra.Command {
 	on := cmd.Flags().String("on", "", "servername of the `replica`")
 	cmd.MarkFlagsOneRequired("on")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		report, err := postBackend[failover.Report](c, cmd, failover.PathReplicas, failover.Request{Backend: args[0], Replica: *on, By: operatorName()})
+		report, err := post(c, cmd, failover.SetReplica, failover.Request{Backend: args[0], Replica: *on, By: operatorName()})
 		if err != nil {
 			return err
 		}
@@ -119,7 +121,7 @@ func newReplicaRemove(c *ctl) *cobra.Command {
 	}
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		report, err := c.applyFailover(cmd, *yes, failover.PathRemoveReplica, failover.Request{Backend: args[0]})
+		report, err := c.applyFailover(cmd, *yes, failover.RemoveReplica, failover.Request{Backend: args[0]})
 		if err != nil {
 			return err
 		}
@@ -138,7 +140,7 @@ func newReplicaDismiss(c *ctl) *cobra.Command {
 	}
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		report, err := c.applyFailover(cmd, *yes, failover.PathDismiss, failover.Request{Backend: args[0]})
+		report, err := c.applyFailover(cmd, *yes, failover.Dismiss, failover.Request{Backend: args[0]})
 		if err != nil {
 			return err
 		}
@@ -147,7 +149,7 @@ func newReplicaDismiss(c *ctl) *cobra.Command {
 	return cmd
 }
 
-func describeReplicaRemoval(s failover.Status) string {
+func describeReplicaRemoval(s pairstatus.Status) string {
 	text, command := s.Backend+" has no replica now", "murderctl backend replica sync "+admin.ShellWord(s.Backend)
 	switch s.Sync {
 	case fsm.SyncRequire:
@@ -175,7 +177,7 @@ func newBackendFailOver(c *ctl) *cobra.Command {
 	cmd.Flags().BoolVar(&req.IsOff, "is-off", false, "you have made sure that the backend is powered off; failover.fence_exec does not run")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "accept a replica of unknown age, where a reused name could open the earlier owner's mail; "+
 		"with --is-off, also a backend address that accepts connections but never greets")
-	c.runFailoverJob(cmd, failover.PathFailOver, &opts)
+	c.runFailoverJob(cmd, failover.FailOver, &opts)
 	c.acceptZone(cmd, &opts, "fail over all backends in this `zone`, instead of BACKEND")
 	return cmd
 }
@@ -201,7 +203,7 @@ func newBackendReturn(c *ctl) *cobra.Command {
 	cmd.Flags().BoolVar(&req.SpoolLost, "spool-lost", false, "its spool is lost, not just unmounted: give up the mail of copies that reconstruct has left empty")
 	cmd.Flags().BoolVar(&opts.switchover.Now, "now", false, "with --zone, switch back without waiting for move.settle; safe if all mail arrives through frontends")
 	cmd.MarkFlagsMutuallyExclusive("discard", "rejoin")
-	c.runFailoverJob(cmd, failover.PathReturn, &opts)
+	c.runFailoverJob(cmd, failover.Return, &opts)
 	c.acceptZone(cmd, &opts, "bring back all backends in this `zone`, instead of BACKEND")
 	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
 		switch {
@@ -216,9 +218,9 @@ func newBackendReturn(c *ctl) *cobra.Command {
 }
 
 // applyFailover shows the plan of a request, and applies it if that is confirmed.
-func (c *ctl) applyFailover(cmd *cobra.Command, yes bool, path string, req failover.Request) (failover.Report, error) {
+func (c *ctl) applyFailover(cmd *cobra.Command, yes bool, e failover.Change, req failover.Request) (failover.Report, error) {
 	req.By = operatorName()
-	report, err := postBackend[failover.Report](c, cmd, path, req)
+	report, err := post(c, cmd, e, req)
 	if err != nil {
 		return report, err
 	}
@@ -233,7 +235,7 @@ func (c *ctl) applyFailover(cmd *cobra.Command, yes bool, path string, req failo
 		return report, err
 	}
 	req.Apply = true
-	return postBackend[failover.Report](c, cmd, path, req)
+	return post(c, cmd, e, req)
 }
 
 func failoverPlan(action string, req failover.Request, report failover.Report) admin.Plan {
@@ -255,12 +257,12 @@ func failoverPlan(action string, req failover.Request, report failover.Report) a
 }
 
 // runFailoverJob makes cmd plan a request, start its job and follow it.
-func (c *ctl) runFailoverJob(cmd *cobra.Command, path string, opts *pairOptions) {
+func (c *ctl) runFailoverJob(cmd *cobra.Command, e failover.Change, opts *pairOptions) {
 	opts.yes = yesFlag(cmd)
 	cmd.Flags().BoolVar(&opts.detach, "detach", false, "exit once the work has started; murderctl backend replica list shows its progress")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		opts.failover.Backend = args[0]
-		report, err := c.applyFailover(cmd, *opts.yes, path, opts.failover)
+		report, err := c.applyFailover(cmd, *opts.yes, e, opts.failover)
 		if err != nil {
 			return err
 		}
@@ -273,7 +275,7 @@ func (c *ctl) runFailoverJob(cmd *cobra.Command, path string, opts *pairOptions)
 		if err := c.show(cmd, report, output.Table{Foot: report.Backend + ": " + describeJob(report.Job)}); err != nil || opts.detach {
 			return err
 		}
-		if path == failover.PathFailOver && report.Job.State == "done" && output.Format(c.format).ForPeople() {
+		if e.Path == failover.FailOver.Path && report.Job.State == "done" && output.Format(c.format).ForPeople() {
 			cmd.PrintErrln("Deferred mail arrives when the MTA retries. To retry now, run on the MTA: postqueue -f (Exim: exim -qf)")
 		}
 		return failoverVerdict(report)
@@ -295,7 +297,7 @@ func failoverVerdict(report failover.Report) error {
 }
 
 // followJob reports the progress of a backend's job until it has finished.
-func (c *ctl) followJob(cmd *cobra.Command, s failover.Status) (failover.Status, error) {
+func (c *ctl) followJob(cmd *cobra.Command, s pairstatus.Status) (pairstatus.Status, error) {
 	var shown string
 	var shownAt time.Time
 	for id, step := s.Job.ID, ""; !s.Job.Finished; {
@@ -312,17 +314,17 @@ func (c *ctl) followJob(cmd *cobra.Command, s failover.Status) (failover.Status,
 		if err != nil {
 			return s, err
 		}
-		switch i := slices.IndexFunc(list, func(o failover.Status) bool { return o.Backend == s.Backend || o.Job != nil && o.Job.ID == id }); {
+		switch i := slices.IndexFunc(list, func(o pairstatus.Status) bool { return o.Backend == s.Backend || o.Job != nil && o.Job.ID == id }); {
 		case i < 0 || list[i].Job == nil || list[i].Job.ID < id: // not applied there yet
 		case s.Job.Kind == "fail-over" && list[i].Job.Kind == "return" && !list[i].Job.Finished: // the cluster may have started that
-			if list[i].State == failover.StateReturned { // which only follows a complete failover
+			if list[i].State == pairstatus.StateReturned { // which only follows a complete failover
 				s = list[i]
-				s.Job = &failover.Job{ID: id, Kind: "fail-over", State: "done", Finished: true}
+				s.Job = &pairjob.Job{ID: id, Kind: "fail-over", State: "done", Finished: true}
 			}
 		case list[i].Job.ID > id:
 			return s, errors.New("another command has replaced this one")
 		case list[i].Backend != s.Backend: // it has become that backend's replica
-			s = failover.Status{Backend: s.Backend, State: list[i].State, Job: list[i].Job}
+			s = pairstatus.Status{Backend: s.Backend, State: list[i].State, Job: list[i].Job}
 		default:
 			s = list[i]
 		}

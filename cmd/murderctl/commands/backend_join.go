@@ -42,7 +42,7 @@ func newBackendToken(c *ctl) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.Server = mbox.Server(args[0])
 		return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-			token, err := admin.Call[admin.TokenAnswer](ctx, client, "POST", enroll.PathToken, req)
+			token, err := enroll.CreateToken.Call(ctx, client, req)
 			if err != nil {
 				return err
 			}

@@ -8,6 +8,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/recovery"
 )
 
 // explainKept prints what a finished return has left on the old backend, and adds it to the report.
@@ -16,7 +17,7 @@ func (c *ctl) explainKept(cmd *cobra.Command, report *failover.Report) {
 		return
 	}
 
-	plan, err := postBackend[failover.Report](c, cmd, failover.PathReturn, failover.Request{Backend: report.Backend})
+	plan, err := post(c, cmd, failover.Return, failover.Request{Backend: report.Backend})
 	if err != nil {
 		cmd.PrintErrf("warning: what stays on %s could not be listed: %v\n", report.Backend, err)
 		return
@@ -25,7 +26,7 @@ func (c *ctl) explainKept(cmd *cobra.Command, report *failover.Report) {
 	cmd.PrintErr(describeKept(report.Backend, report.Kept))
 }
 
-func describeKept(backend string, list []failover.Kept) string {
+func describeKept(backend string, list []recovery.Kept) string {
 	var b strings.Builder
 	for _, kept := range list {
 		fmt.Fprintf(&b, "%s stays on %s: %s\n", admin.Printable(kept.Name), backend, admin.Printable(kept.Reason))

@@ -83,7 +83,7 @@ func (c *ctl) leaveHost(cmd *cobra.Command, o backendjoin.Options, offline, yes 
 
 func (c *ctl) leaveMap(cmd *cobra.Command, server string, yes bool) error {
 	req := admin.BackendRemoval{Server: server, By: operatorName()}
-	report, err := postBackend[admin.LeaveReport](c, cmd, backends.PathLeave, req)
+	report, err := post(c, cmd, backends.Leave, req)
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (c *ctl) leaveMap(cmd *cobra.Command, server string, yes bool) error {
 	}
 
 	req.Apply = true
-	if report, err = postBackend[admin.LeaveReport](c, cmd, backends.PathLeave, req); err != nil {
+	if report, err = post(c, cmd, backends.Leave, req); err != nil {
 		return err
 	}
 	defer printNotes(cmd, report.Notes, report.Missing)

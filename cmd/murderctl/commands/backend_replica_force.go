@@ -16,7 +16,7 @@ func (c *ctl) withReplicaForce(cmd *cobra.Command, replica *string) *cobra.Comma
 			return declare(cmd, args)
 		}
 
-		report, err := c.applyFailover(cmd, *yes, failover.PathReplicas, failover.Request{Backend: args[0], Replica: *replica, Force: true})
+		report, err := c.applyFailover(cmd, *yes, failover.SetReplica, failover.Request{Backend: args[0], Replica: *replica, Force: true})
 		if err != nil {
 			return err
 		}

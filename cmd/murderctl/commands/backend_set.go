@@ -52,7 +52,7 @@ func newBackendSet(c *ctl) *cobra.Command {
 		case reflect.DeepEqual(req, admin.BackendChange{Server: req.Server, By: req.By}):
 			return usageError{fmt.Errorf("nothing to change; \"%s --help\" lists the settings", cmd.CommandPath())}
 		}
-		list, err := postBackend[admin.BackendList](c, cmd, backends.PathSet, req)
+		list, err := post(c, cmd, backends.Set, req)
 		if err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func newBackendSet(c *ctl) *cobra.Command {
 		}
 		req := change(args[0])
 		req.Distrust, req.DropNames = *distrust, *dropNames
-		result, err := postBackend[admin.ChangeCheck](c, cmd, backends.PathCheckSet, req)
+		result, err := post(c, cmd, backends.CheckSet, req)
 		return result.Changed, err
 	})
 }
@@ -90,7 +90,7 @@ func (c *ctl) confirmCertificate(cmd *cobra.Command, server, file string, expect
 	if file != "" {
 		cert, err = readCertificate(file)
 	} else {
-		cert, err = postBackend[admin.BackendCertificate](c, cmd, backends.PathCertificate, admin.BackendChange{Server: server})
+		cert, err = post(c, cmd, backends.FetchCertificate, admin.BackendChange{Server: server})
 	}
 	switch {
 	case err != nil:

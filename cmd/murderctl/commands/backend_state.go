@@ -89,7 +89,7 @@ func backendNote(b admin.Backend) string {
 
 // findBackend returns a backend as the node lists it.
 func findBackend(ctx context.Context, client *admin.Client, typed string) (admin.Backend, error) {
-	list, err := client.Backends(ctx)
+	list, err := admin.ListBackends.Do(ctx, client)
 	if err != nil {
 		return admin.Backend{}, err
 	}

@@ -37,12 +37,12 @@ func newBackendSwitchOver(c *ctl) *cobra.Command {
 	cmd.Flags().BoolVar(&req.Cancel, "cancel", false, "stop a switchover that has not switched yet")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.Backend, req.By = args[0], operatorName()
-		report, err := postBackend[switchover.Report](c, cmd, switchover.Path, req)
+		report, err := post(c, cmd, switchover.Swap, *req)
 		if err == nil && !req.Cancel {
 			plan := switchoverPlan(report)
 			if err = c.confirm(cmd, *opts.yes, &plan, report); err == nil && report.Job == 0 {
 				req.Apply = true
-				report, err = postBackend[switchover.Report](c, cmd, switchover.Path, req)
+				report, err = post(c, cmd, switchover.Swap, *req)
 			}
 		}
 		if err != nil {
@@ -126,7 +126,7 @@ func (c *ctl) followSwitchover(cmd *cobra.Command, s switchover.Status) (switcho
 		}
 		var list []switchover.Status
 		err := c.ask(cmd, func(ctx context.Context, client *admin.Client) (err error) {
-			list, err = admin.Call[[]switchover.Status](ctx, client, "GET", switchover.Path, nil)
+			list, err = switchover.List.Do(ctx, client)
 			return err
 		})
 		if err != nil {

@@ -24,7 +24,7 @@ func newReplicaSync(c *ctl) *cobra.Command {
 			}
 
 			req := failover.Request{Backend: args[0], Sync: args[1], By: operatorName()}
-			report, err := postBackend[failover.Report](c, cmd, failover.PathSync, req)
+			report, err := post(c, cmd, failover.SetSync, req)
 			if err != nil {
 				return err
 			}

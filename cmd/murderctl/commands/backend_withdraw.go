@@ -20,7 +20,7 @@ func newBackendWithdraw(c *ctl) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		request := func(apply bool) (admin.BackendReport, error) {
 			req := admin.BackendRemoval{Server: args[0], Apply: apply, By: operatorName()}
-			return postBackend[admin.BackendReport](c, cmd, backends.PathWithdraw, req)
+			return post(c, cmd, backends.Withdraw, req)
 		}
 		return c.planBackend(cmd, *yes, admin.Change{Action: "withdraw", From: args[0]}, "withdrawn", request)
 	}

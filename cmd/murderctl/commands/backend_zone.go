@@ -48,7 +48,7 @@ func (c *ctl) runZone(cmd *cobra.Command, name string, opts pairOptions) error {
 	if opts.switchover.Cancel {
 		action = zone.Cancel
 	}
-	outline, err := postBackend[zone.Outline](c, cmd, zone.Path, zone.Request{Zone: name, Action: action})
+	outline, err := post(c, cmd, zone.Steps, zone.Request{Zone: name, Action: action})
 	if refusal, ok := errors.AsType[*admin.Error](err); ok && refusal.Code == http.StatusNotFound {
 		refusal.Message = "this node runs a version without operations on a zone"
 	}
@@ -128,16 +128,16 @@ func (l labeledWriter) Write(line []byte) (int, error) {
 	return len(line), err
 }
 
-var failoverPaths = map[zone.Action]string{zone.FailOver: failover.PathFailOver, zone.Return: failover.PathReturn}
+var failoverEndpoints = map[zone.Action]failover.Change{zone.FailOver: failover.FailOver, zone.Return: failover.Return}
 
 func (c *ctl) planStep(cmd *cobra.Command, s *zoneServer, opts pairOptions) {
 	opts.failover.Backend, opts.switchover.Backend = s.Backend, s.Backend
 
 	var err error
 	if s.Action == zone.SwitchOver {
-		s.Switchover, err = postBackend[*switchover.Report](c, cmd, switchover.Path, opts.switchover)
+		s.Switchover, err = postOrNil(c, cmd, switchover.Swap, opts.switchover)
 	} else {
-		s.Failover, err = postBackend[*failover.Report](c, cmd, failoverPaths[s.Action], opts.failover)
+		s.Failover, err = postOrNil(c, cmd, failoverEndpoints[s.Action], opts.failover)
 	}
 
 	if err != nil {
@@ -162,7 +162,7 @@ func (c *ctl) applyStep(cmd *cobra.Command, s *zoneServer, opts pairOptions) {
 func (c *ctl) applyFailoverStep(cmd *cobra.Command, s *zoneServer, opts pairOptions) error {
 	req := opts.failover
 	req.Backend, req.Apply = s.Backend, true
-	report, err := postBackend[failover.Report](c, cmd, failoverPaths[s.Action], req)
+	report, err := post(c, cmd, failoverEndpoints[s.Action], req)
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func (c *ctl) applySwitchoverStep(cmd *cobra.Command, s *zoneServer, opts pairOp
 	req := opts.switchover
 	req.Backend, req.Apply = s.Backend, !req.Cancel
 	if req.Cancel || s.Switchover.Job == 0 {
-		s.Switchover, err = postBackend[*switchover.Report](c, cmd, switchover.Path, req)
+		s.Switchover, err = postOrNil(c, cmd, switchover.Swap, req)
 	}
 	if err != nil || opts.detach {
 		return err
@@ -194,4 +194,9 @@ func (c *ctl) applySwitchoverStep(cmd *cobra.Command, s *zoneServer, opts pairOp
 		return fmt.Errorf("the work continues; to follow it, repeat the command: %w", err)
 	}
 	return switchoverVerdict(s.Switchover.Status, req.Cancel)
+}
+
+// postOrNil is post for a report that is absent after an error.
+func postOrNil[In, Out any](c *ctl, cmd *cobra.Command, e admin.Endpoint[In, Out], in In) (*Out, error) {
+	return post(c, cmd, admin.Endpoint[In, *Out](e), in)
 }

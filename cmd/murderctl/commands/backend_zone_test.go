@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/cluster/pairs/zone"
 )
 
@@ -30,7 +31,7 @@ func TestZoneCommandLines(t *testing.T) {
 func TestZonePlanChangesWithMissingMailboxes(t *testing.T) {
 	r := newZoneReport(zone.FailOver, zone.Outline{Zone: "north", Steps: []zone.Step{{Server: "a", Action: zone.FailOver, Backend: "a"}}})
 	a := r.Servers[0]
-	a.Failover = &failover.Report{Status: failover.Status{Backend: "a", Replica: "b"}}
+	a.Failover = &failover.Report{Status: pairstatus.Status{Backend: "a", Replica: "b"}}
 	a.Blocked = "failover.fence_exec is not set"
 	shown := r.plan(pairOptions{}).Digest()
 

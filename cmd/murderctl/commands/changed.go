@@ -10,6 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/cmd/murderctl/output"
 )
 
@@ -57,11 +58,11 @@ func withChanged(object []byte, changed bool) (fields map[string]json.RawMessage
 }
 
 // activePair returns the pair in service that a server belongs to, or a zero status.
-func (c *ctl) activePair(cmd *cobra.Command, server string) (pair failover.Status, err error) {
+func (c *ctl) activePair(cmd *cobra.Command, server string) (pair pairstatus.Status, err error) {
 	err = c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-		pairs, err := admin.Call[[]failover.Status](ctx, client, "GET", failover.PathReplicas, nil)
-		i := slices.IndexFunc(pairs, func(p failover.Status) bool {
-			return p.State == failover.StateActive && (strings.EqualFold(p.Backend, server) || strings.EqualFold(p.Replica, server))
+		pairs, err := failover.ListPairs.Do(ctx, client)
+		i := slices.IndexFunc(pairs, func(p pairstatus.Status) bool {
+			return p.State == pairstatus.StateActive && (strings.EqualFold(p.Backend, server) || strings.EqualFold(p.Replica, server))
 		})
 		if i >= 0 {
 			pair = pairs[i]

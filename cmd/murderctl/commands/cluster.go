@@ -27,7 +27,7 @@ func newHealth(c *ctl) *cobra.Command {
 		Example: "  murderctl cluster health",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			err := c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				h, err := client.Health(ctx, "/healthz/cluster")
+				h, err := admin.CheckCluster.Do(ctx, client)
 				if err != nil {
 					return err
 				}
@@ -72,7 +72,7 @@ func newVerify(c *ctl) *cobra.Command {
 		Example: "  murderctl cluster verify",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				d, err := client.Digest(ctx)
+				d, err := admin.GetDigest.Do(ctx, client)
 				if err != nil {
 					return err
 				}
@@ -107,7 +107,7 @@ func newTransfer(c *ctl) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			to := strings.Join(args, "")
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				if err := client.Transfer(ctx, to); err != nil {
+				if _, err := admin.TransferLeader.Call(ctx, client, admin.TransferRequest{To: to}); err != nil {
 					return err
 				}
 				c.done(cmd, "leadership was transferred")

@@ -172,7 +172,7 @@ func TestRestoreOnABusyCluster(t *testing.T) {
 	n.replace("/v1/restore", `20,"backup_index":10,"deletes":1`, `21,"backup_index":10,"deletes":2`)
 	n.refused(t, line+" --yes", true)
 	n.replace("/v1/restore", `21,"backup_index":10,"deletes":2`, `22,"backup_index":10,"deletes":3`)
-	if code, _, stderr := n.run(t, line+" --yes"); code != 0 || !strings.Contains(n.written(), "as_of=21&") {
+	if code, _, stderr := n.run(t, line+" --yes"); code != 0 || !strings.Contains(n.written(), "?apply=1&as_of=21 ") {
 		t.Errorf("exit %d, wrote %q: %s", code, n.written(), stderr)
 	}
 }

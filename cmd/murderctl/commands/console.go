@@ -20,7 +20,7 @@ func newConsole(c *ctl) *cobra.Command {
 		Example: "  murderctl console",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				link, err := client.ConsoleLink(ctx, operatorName())
+				link, err := admin.CreateConsoleLink.Call(ctx, client, admin.ConsoleLinkRequest{By: operatorName()})
 				if refusal := (*admin.Error)(nil); errors.As(err, &refusal) && refusal.Code == http.StatusNotFound {
 					refusal.Message, refusal.Hint = "this node does not offer login links here", "use its admin socket"
 				}

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -19,16 +19,18 @@ import (
 const missingFile = "missing.txt"
 
 // clusterFiles are the routes that describe the whole cluster, by file name.
-var clusterFiles = map[string]string{
-	"status.json":   "/v1/status",
-	"findings.json": "/v1/findings",
-	"backends.json": "/v1/backends",
-	"events.json":   "/v1/events?limit=1000",
+var clusterFiles = map[string]admin.Endpoint[admin.None, json.RawMessage]{
+	"status.json":   admin.GetStatus.Undecoded(),
+	"findings.json": admin.ListFindings.Undecoded(),
+	"backends.json": admin.ListBackends.Undecoded(),
+	"events.json":   manyEvents,
 	// Changes of mailboxes soon push everything else out of the first list.
-	"events-node.json":    "/v1/events?limit=1000&kind=node",
-	"events-backend.json": "/v1/events?limit=1000&kind=backend",
-	"events-admin.json":   "/v1/events?limit=1000&kind=admin",
+	"events-node.json":    manyEvents.With("kind", admin.EventNode),
+	"events-backend.json": manyEvents.With("kind", admin.EventBackend),
+	"events-admin.json":   manyEvents.With("kind", admin.EventAdmin),
 }
+
+var manyEvents = admin.ListEvents.With("limit", "1000").Undecoded()
 
 // diagnostics collects the files of murderctl debug.
 type diagnostics struct {
@@ -44,14 +46,14 @@ type diagnostics struct {
 // collect fails only if it is interrupted, or gets nothing at all.
 func (d *diagnostics) collect(ctx context.Context) error {
 	var wg sync.WaitGroup
-	for name, path := range clusterFiles {
+	for name, endpoint := range clusterFiles {
 		wg.Go(func() {
-			data, err := getWithin[json.RawMessage](ctx, d.client, path, d.timeout)
+			data, err := getWithin(ctx, d.client, endpoint, d.timeout)
 			d.add(name, redact.Text(data), err)
 		})
 	}
 
-	index, err := getWithin[admin.DebugIndex](ctx, d.client, admin.PathDebug, d.timeout)
+	index, err := getWithin(ctx, d.client, admin.ListDebugFiles, d.timeout)
 	if err != nil {
 		d.add("nodes", nil, fmt.Errorf("%w; this needs the admin socket", err))
 	}
@@ -76,7 +78,7 @@ func (d *diagnostics) collect(ctx context.Context) error {
 func (d *diagnostics) collectNode(ctx context.Context, node string, names []string) {
 	for _, name := range names {
 		path := url.PathEscape(node) + "/" + url.PathEscape(name)
-		file, err := getWithin[admin.DebugFile](ctx, d.client, fmt.Sprintf("%s/%s?seconds=%d", admin.PathDebug, path, d.cpuSeconds),
+		file, err := getWithin(ctx, d.client, admin.GetDebugFile.At(node).At(name).With("seconds", strconv.Itoa(d.cpuSeconds)),
 			d.timeout+time.Duration(d.cpuSeconds)*time.Second)
 		if err != nil {
 			d.add("nodes/"+node, nil, err)
@@ -103,8 +105,8 @@ func (d *diagnostics) add(name string, data []byte, err error) {
 	}
 }
 
-func getWithin[T any](ctx context.Context, client *admin.Client, path string, limit time.Duration) (T, error) {
+func getWithin[T any](ctx context.Context, client *admin.Client, e admin.Endpoint[admin.None, T], limit time.Duration) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return admin.Call[T](ctx, client, http.MethodGet, path, nil)
+	return e.Do(ctx, client)
 }

@@ -30,7 +30,7 @@ func newMailboxDeleteCopy(c *ctl) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.Name, req.By = args[0], operatorName()
 		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, arrived func()) error {
-			report, err := reconcile.Discard(ctx, client, req)
+			report, err := reconcile.Discard.Call(ctx, client, req)
 			if err != nil {
 				return err
 			}
@@ -41,7 +41,7 @@ func newMailboxDeleteCopy(c *ctl) *cobra.Command {
 				return err
 			}
 			req.Apply, req.Fingerprint = true, report.Fingerprint
-			if report, err = reconcile.Discard(ctx, client, req); err != nil {
+			if report, err = reconcile.Discard.Call(ctx, client, req); err != nil {
 				return err
 			}
 			t := output.Table{Head: []string{"DELETED", "SERVER", "MESSAGES"}}
@@ -73,7 +73,7 @@ func (c *ctl) compareCopies(cmd *cobra.Command, names, servers []string) (copies
 	}
 	shown := names[:min(len(names), maxCompared)]
 	err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
-		copies, err = reconcile.Copies(ctx, client, reconcile.CopiesRequest{Names: shown, Servers: servers})
+		copies, err = reconcile.Copies.Call(ctx, client, reconcile.CopiesRequest{Names: shown, Servers: servers})
 		return err
 	})
 	text := describeCopies(copies)

@@ -68,12 +68,12 @@ func newDoctor(c *ctl) *cobra.Command {
 
 // findingsFor gives an untrusted local account the problems without their text, which can name mailboxes.
 func findingsFor(ctx context.Context, client *admin.Client) ([]admin.Finding, error) {
-	found, err := client.Findings(ctx)
+	found, err := admin.ListFindings.Do(ctx, client)
 	if refusal, ok := errors.AsType[*admin.Error](err); !ok || refusal.Code != http.StatusForbidden {
 		return found, err
 	}
 
-	health, err := client.SiteHealth(ctx)
+	health, err := admin.GetSiteHealth.Do(ctx, client)
 	for i := range health.Findings {
 		health.Findings[i].Detail = "use sudo to see the details"
 	}

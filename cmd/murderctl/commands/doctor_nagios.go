@@ -39,7 +39,7 @@ func (c *ctl) checkSite(cmd *cobra.Command) output.PluginResult {
 
 	var health admin.SiteHealth
 	query := func(ctx context.Context, client *admin.Client) (err error) {
-		health, err = client.SiteHealth(ctx)
+		health, err = admin.GetSiteHealth.Do(ctx, client)
 		return err
 	}
 	err := c.ask(cmd, query)

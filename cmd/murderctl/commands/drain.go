@@ -35,7 +35,7 @@ func newDrain(c *ctl) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := client.Drain(ctx, id); err != nil {
+			if _, err := admin.DrainNode.At(id).Do(ctx, client); err != nil {
 				return err
 			}
 			if *wait {
@@ -61,7 +61,7 @@ func newUndrain(c *ctl) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if err := client.Undrain(ctx, id); err != nil {
+				if _, err := admin.UndrainNode.At(id).Do(ctx, client); err != nil {
 					return err
 				}
 				c.done(cmd, "node %s is back in service", id)

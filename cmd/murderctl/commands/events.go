@@ -29,7 +29,7 @@ func newEvents(c *ctl) *cobra.Command {
 			}
 
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				list, err := client.Events(ctx, q)
+				list, err := admin.ListEvents.WithQuery(q.Values()).Do(ctx, client)
 				if err != nil {
 					return err
 				}

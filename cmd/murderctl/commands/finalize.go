@@ -47,7 +47,7 @@ func newFinalize(c *ctl) *cobra.Command {
 			}
 		}
 		return c.ask(cmd, func(ctx context.Context, client *admin.Client) error { // whoever was asked may have taken his time
-			a, err := client.Finalize(ctx)
+			a, err := admin.FinalizeVersion.Do(ctx, client)
 			if err != nil {
 				return err
 			}

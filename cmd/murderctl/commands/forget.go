@@ -30,7 +30,7 @@ func newBackendForget(c *ctl) *cobra.Command {
 			}
 		}
 		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {
-			report, err := operator.Forget(ctx, client, req)
+			report, err := operator.Forget.Call(ctx, client, req)
 			if err != nil {
 				return err
 			}
@@ -40,7 +40,7 @@ func newBackendForget(c *ctl) *cobra.Command {
 				return err
 			}
 			req.Apply, req.Fingerprint = true, report.Fingerprint
-			if report, err = operator.Forget(ctx, client, req); err != nil {
+			if report, err = operator.Forget.Call(ctx, client, req); err != nil {
 				return err
 			}
 			t := output.Table{Head: []string{"SERVER", "REMOVED", "KEPT"}}

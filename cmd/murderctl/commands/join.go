@@ -48,7 +48,7 @@ func newInit(c *ctl) *cobra.Command {
 				}
 			}
 
-			created, err := client.Init(ctx, req)
+			created, err := admin.InitCluster.Call(ctx, client, req)
 			if err != nil {
 				return err
 			}
@@ -88,7 +88,7 @@ func newJoin(c *ctl) *cobra.Command {
 			return err
 		}
 		return c.stream(cmd, c.timeout+joinGrace, func(ctx context.Context, client *admin.Client, _ func()) error {
-			if err := client.JoinWithin(ctx, token, c.timeout); err != nil {
+			if _, err := admin.JoinCluster.Call(ctx, client, admin.JoinRequest{Token: token, Timeout: c.timeout}); err != nil {
 				return err
 			}
 			c.done(cmd, "joined; murderctl node list shows its replication progress")

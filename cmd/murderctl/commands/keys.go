@@ -34,7 +34,7 @@ func newRotateKeys(c *ctl) *cobra.Command {
 		var tokens []admin.TokenInfo
 		err := c.ask(cmd, func(ctx context.Context, client *admin.Client) (err error) {
 			if s, err = client.Status(ctx); err == nil {
-				tokens, err = client.Tokens(ctx)
+				tokens, err = admin.ListTokens.Do(ctx, client)
 			}
 			return err
 		})
@@ -63,7 +63,7 @@ func (c *ctl) rotate(cmd *cobra.Command, client *admin.Client, begin bool) error
 	said, moved := "", time.Now()
 	for {
 		ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
-		k, err := client.RotateKeys(ctx, admin.RotateRequest{Begin: begin})
+		k, err := admin.RotateKeys.Call(ctx, client, admin.RotateRequest{Begin: begin})
 		cancel()
 		var answer *admin.Error
 		if errors.As(err, &answer) && answer.Code < 500 {

@@ -50,12 +50,12 @@ func newLeave(c *ctl) *cobra.Command {
 			if err := c.confirm(cmd, *yes, &plan, leaveAnswer{Node: id, Voters: voters}); err != nil {
 				return err
 			}
-			if err := client.Drain(ctx, id); err != nil {
+			if _, err := admin.DrainNode.At(id).Do(ctx, client); err != nil {
 				return err
 			}
 			err = awaitNode(ctx, client, id, status.CheckDrained)
 			if err == nil {
-				if err = client.Remove(ctx, id, expected...); err != nil && removed(ctx, client, id) {
+				if _, err = admin.RemoveNode.At(id).With("voter", expected...).Do(ctx, client); err != nil && removed(ctx, client, id) {
 					err = nil
 				}
 			}

@@ -124,7 +124,7 @@ func newMailboxShow(c *ctl) *cobra.Command {
 // detail falls back to the local map if the cluster does not confirm it in time: an outage is when it is needed.
 func (c *ctl) detail(ctx context.Context, cmd *cobra.Command, client *admin.Client, name string, local bool) (admin.Detail, error) {
 	if local {
-		return client.Detail(ctx, name, false)
+		return admin.GetDetail.At(name).Do(ctx, client)
 	}
 	forPeople, wait := output.Format(c.format).ForPeople(), c.timeout
 	if forPeople {
@@ -132,7 +132,7 @@ func (c *ctl) detail(ctx context.Context, cmd *cobra.Command, client *admin.Clie
 	}
 	consistent, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	d, err := client.Detail(consistent, name, true)
+	d, err := admin.GetDetail.At(name).WithFlag("consistent", true).Do(consistent, client)
 	var refusal *admin.Error
 	if err == nil || consistent.Err() == nil && (!errors.As(err, &refusal) || refusal.Code != http.StatusServiceUnavailable) {
 		return d, err
@@ -140,7 +140,7 @@ func (c *ctl) detail(ctx context.Context, cmd *cobra.Command, client *admin.Clie
 	if !forPeople { // a script would take the local record for current
 		return d, fmt.Errorf("no leader has confirmed the record, and --local shows this node's, which may be out of date: %w", err)
 	}
-	if d, err = client.Detail(ctx, name, false); err != nil {
+	if d, err = admin.GetDetail.At(name).Do(ctx, client); err != nil {
 		return d, err
 	}
 	cmd.PrintErrln("warning: no leader has confirmed this, so it may be out of date: see murderctl doctor")
@@ -153,7 +153,7 @@ func newMailboxHistory(c *ctl) *cobra.Command {
 		Example: "  murderctl mailbox history user.jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				events, err := client.History(ctx, args[0])
+				events, err := admin.GetHistory.At(args[0]).Do(ctx, client)
 				if err != nil {
 					return err
 				}
@@ -177,7 +177,7 @@ func newMailboxConflicts(c *ctl) *cobra.Command {
 		Example: "  murderctl mailbox conflicts",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				found, err := client.Conflicts(ctx)
+				found, err := admin.ListConflicts.Do(ctx, client)
 				if err != nil {
 					return err
 				}
@@ -201,7 +201,7 @@ func newMailboxReservations(c *ctl) *cobra.Command {
 		Example: "  murderctl mailbox reservations",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				held, err := client.Reservations(ctx)
+				held, err := admin.ListReservations.Do(ctx, client)
 				if err != nil {
 					return err
 				}

@@ -29,7 +29,7 @@ func newMailboxRename(c *ctl) *cobra.Command {
 		req.Name, req.To = args[0], args[1]
 		return c.changeMailbox(cmd, *yes, func(fingerprint string) (provision.ChangeReport, error) {
 			req.Apply, req.Fingerprint = fingerprint != "", fingerprint
-			return post[provision.ChangeReport](c, cmd, provision.PathRename, req)
+			return post(c, cmd, provision.Rename, req)
 		})
 	}
 	return cmd
@@ -54,7 +54,7 @@ func newMailboxDelete(c *ctl) *cobra.Command {
 		req.Name = args[0]
 		return c.changeMailbox(cmd, *yes, func(fingerprint string) (provision.ChangeReport, error) {
 			req.Apply, req.Fingerprint = fingerprint != "", fingerprint
-			return post[provision.ChangeReport](c, cmd, provision.PathDelete, req)
+			return post(c, cmd, provision.Delete, req)
 		})
 	}
 	return cmd

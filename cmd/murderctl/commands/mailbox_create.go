@@ -2,10 +2,8 @@ package commands
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -65,7 +63,7 @@ func newMailboxCreate(c *ctl) *cobra.Command {
 			list.Mailboxes = append(list.Mailboxes, m)
 		}
 
-		plan, err := post[provision.CreatePlan](c, cmd, provision.PathCreatePlan, list)
+		plan, err := post(c, cmd, provision.PlanCreate, list)
 		if err != nil {
 			return listRefused(*file, err)
 		}
@@ -78,15 +76,6 @@ func newMailboxCreate(c *ctl) *cobra.Command {
 		return c.createAll(cmd, plan)
 	}
 	return cmd
-}
-
-// post sends one request, and waits for as long as the node works on it.
-func post[Out, In any](c *ctl, cmd *cobra.Command, path string, in In) (out Out, err error) {
-	err = c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
-		out, err = admin.Call[Out](ctx, client, http.MethodPost, path, in)
-		return err
-	})
-	return out, err
 }
 
 // describeCreation leaves the backends out of the plan's steps, because a placement policy need not choose the same twice.
@@ -116,7 +105,7 @@ func firstLines(lines []string) []string {
 func (c *ctl) createAll(cmd *cobra.Command, plan provision.CreatePlan) error {
 	created, reported := []provision.QuotaReport{}, time.Now()
 	for i, m := range plan.Mailboxes {
-		report, err := post[provision.QuotaReport](c, cmd, provision.PathCreate, m)
+		report, err := post(c, cmd, provision.Create, m)
 		if err != nil && i == 0 {
 			return err
 		}

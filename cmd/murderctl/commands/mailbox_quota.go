@@ -2,8 +2,6 @@ package commands
 
 import (
 	"context"
-	"net/http"
-	"net/url"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +27,7 @@ func newMailboxQuota(c *ctl) *cobra.Command {
 		} else if _, invalid := provision.ParseLimit(args[1]); invalid != nil {
 			err = usageError{invalid}
 		} else {
-			report, err = post[provision.QuotaReport](c, cmd, provision.PathQuota, provision.QuotaRequest{Name: args[0], Shared: *shared, Limit: args[1]})
+			report, err = post(c, cmd, provision.SetQuota, provision.QuotaRequest{Name: args[0], Shared: *shared, Limit: args[1]})
 		}
 		if err != nil {
 			return err
@@ -42,12 +40,8 @@ func newMailboxQuota(c *ctl) *cobra.Command {
 }
 
 func (c *ctl) readQuota(cmd *cobra.Command, name string, shared bool) (report provision.QuotaReport, err error) {
-	query := url.Values{"name": {name}}
-	if shared {
-		query.Set("shared", "1")
-	}
 	err = c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
-		report, err = admin.Call[provision.QuotaReport](ctx, client, http.MethodGet, provision.PathQuota+"?"+query.Encode(), nil)
+		report, err = provision.GetQuota.With("name", name).WithFlag("shared", shared).Do(ctx, client)
 		return err
 	})
 	return report, err

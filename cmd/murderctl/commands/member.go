@@ -11,24 +11,24 @@ import (
 )
 
 func newNodeDemote(c *ctl) *cobra.Command {
-	cmd := newMemberVote(c, "demote", "Turn a voter into a learner", (*admin.Client).Demote)
+	cmd := newMemberVote(c, "demote", "Turn a voter into a learner", withVoters(admin.DemoteNode))
 	cmd.Long = "The node keeps replicating, but does not vote until it is promoted manually. Run this on a coordinator."
 	return cmd
 }
 
 func newNodeRemove(c *ctl) *cobra.Command {
-	cmd := newMemberVote(c, "remove", "Remove a node from the cluster permanently", (*admin.Client).Remove)
+	cmd := newMemberVote(c, "remove", "Remove a node from the cluster permanently", withVoters(admin.RemoveNode))
 	cmd.Long = "To bring the node back, empty its data directory and join it again. For a node that is still running,\n" +
 		"\"node leave\" drains it first. If the node does not confirm its removal, the command warns, and you\n" +
 		"must make sure that it is stopped. Run this on a coordinator."
-	c.repeatable(cmd, "if-exists", "succeed if the node is not a member", "is not a member: see")
+	c.repeatable(cmd, "if-exists", "succeed if the node is not a member", isNoMember)
 	return cmd
 }
 
 func newNodePromote(c *ctl) *cobra.Command {
 	var force bool
-	cmd := newMemberVote(c, "promote", "Make a coordinator a voter", func(client *admin.Client, ctx context.Context, node string, _ ...string) error {
-		return client.Promote(ctx, node, force)
+	cmd := newMemberVote(c, "promote", "Make a coordinator a voter", func([]string) memberEndpoint {
+		return admin.PromoteNode.WithFlag("force", force)
 	})
 	cmd.Long = "Coordinators that keep up are promoted automatically, in pairs, up to cluster.voters. Use this\n" +
 		"command for one that was demoted. It is refused if the number of voters would become even, because\n" +
@@ -38,7 +38,13 @@ func newNodePromote(c *ctl) *cobra.Command {
 	return cmd
 }
 
-func newMemberVote(c *ctl, verb, short string, do func(c *admin.Client, ctx context.Context, node string, voters ...string) error) *cobra.Command {
+type memberEndpoint = admin.Endpoint[admin.None, admin.None]
+
+func withVoters(e memberEndpoint) func([]string) memberEndpoint {
+	return func(voters []string) memberEndpoint { return e.With("voter", voters...) }
+}
+
+func newMemberVote(c *ctl, verb, short string, endpoint func(voters []string) memberEndpoint) *cobra.Command {
 	cmd := &cobra.Command{Use: verb + " NODE", Short: short, Args: cobra.ExactArgs(1),
 		Example: "  murderctl node " + verb + " c3\n  murderctl node " + verb + " c3 --yes"}
 	yes := yesFlag(cmd)
@@ -55,7 +61,7 @@ func newMemberVote(c *ctl, verb, short string, do func(c *admin.Client, ctx cont
 			if err := c.confirm(cmd, *yes, &plan, nil); err != nil {
 				return err
 			}
-			if err := do(client, ctx, args[0], voters...); err != nil {
+			if _, err := endpoint(voters).At(args[0]).Do(ctx, client); err != nil {
 				return err
 			}
 			if node, known := s.Member(args[0]); known && verb == "remove" {
@@ -81,7 +87,8 @@ func newNodeSetAddress(c *ctl) *cobra.Command {
 		Example: "  murderctl node set-address c3 192.0.2.13:7401",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				return client.SetAddress(ctx, args[0], args[1])
+				_, err := admin.SetAddress.At(args[0]).Call(ctx, client, admin.AddressRequest{Address: args[1]})
+				return err
 			})
 		},
 	}

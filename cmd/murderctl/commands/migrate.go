@@ -100,7 +100,7 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 			req.Apply, req.Index = true, a.Index
 			stop := c.follow(ctx, cmd, client, arrived)
 			begun = true
-			a, err = client.Migrate(ctx, do, req)
+			a, err = admin.MigrationStep(do).Call(ctx, client, req)
 			if err == nil && a.Applied && a.Status.Phase == admin.PhaseFollow {
 				a.Status, err = awaitMap(ctx, client, a.Status)
 			}
@@ -153,7 +153,7 @@ func (c *ctl) showRefusal(ctx context.Context, cmd *cobra.Command, client *admin
 	if output.Format(c.format) != output.JSONFormat || !errors.As(err, &refusal) || refusal.Code >= 500 {
 		return err
 	}
-	status, unknown := client.Migration(ctx)
+	status, unknown := admin.GetMigration.Do(ctx, client)
 	if unknown != nil {
 		return err
 	}

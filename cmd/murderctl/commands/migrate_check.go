@@ -34,7 +34,7 @@ func newMigrateCheck(c *ctl) *cobra.Command {
 		found := []admin.Obstacle{}
 		var backends []string
 		err := c.stream(cmd, migrateSilence, func(ctx context.Context, client *admin.Client, arrived func()) (err error) {
-			s, err := client.Migration(ctx)
+			s, err := admin.GetMigration.Do(ctx, client)
 			if err != nil {
 				return err
 			}
@@ -47,7 +47,7 @@ func newMigrateCheck(c *ctl) *cobra.Command {
 						Summary: fmt.Sprintf("the old master's writers wait while it lists %d records, some seconds for each million", max(s.Rows, s.OldRows))}
 					return c.printPlan(cmd, plan, nil, codedError{errors.New(plan.Summary + ": repeat with --yes"), 1})
 				}
-				d, err := client.MigrationDifferences(ctx)
+				d, err := admin.CompareMaps.Do(ctx, client)
 				if err != nil {
 					return err
 				}

@@ -16,7 +16,7 @@ func awaitMap(ctx context.Context, client *admin.Client, s admin.MigrationStatus
 	for err == nil && s.Stream == admin.StreamDump {
 		select {
 		case <-time.After(50 * time.Millisecond):
-			s, err = client.Migration(ctx)
+			s, err = admin.GetMigration.Do(ctx, client)
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
@@ -39,7 +39,7 @@ func (c *ctl) follow(ctx context.Context, cmd *cobra.Command, client *admin.Clie
 				return
 			case <-tick.C:
 			}
-			if s, err := client.Migration(ctx); err == nil {
+			if s, err := admin.GetMigration.Do(ctx, client); err == nil {
 				arrived()
 				if line := p.line(s, time.Now()); line != "" {
 					cmd.PrintErrln(line)

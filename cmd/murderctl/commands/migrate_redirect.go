@@ -22,7 +22,7 @@ func newMigrateRedirect(c *ctl) *cobra.Command {
 		Example: "  murderctl migrate redirect",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.unasked(c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				m, err := client.Migration(ctx)
+				m, err := admin.GetMigration.Do(ctx, client)
 				if err != nil {
 					return err
 				}

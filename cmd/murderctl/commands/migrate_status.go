@@ -28,7 +28,7 @@ func newMigrateStatus(c *ctl) *cobra.Command {
 	every := cmd.Flags().Duration("every", 2*time.Second, "refresh interval for --watch")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		show := func(ctx context.Context, client *admin.Client) error {
-			s, err := client.Migration(ctx)
+			s, err := admin.GetMigration.Do(ctx, client)
 			if err != nil {
 				return err
 			}

@@ -106,7 +106,7 @@ func (c *ctl) moveCommand(cmd *cobra.Command, q *move.Query, readArgs func([]str
 		q.Options = flags.Options
 		var started move.PlanStatus
 		err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, arrived func()) error {
-			preview, err := move.Client{Client: client}.Preview(ctx, *q)
+			preview, err := move.PreviewPlan.Call(ctx, client, *q)
 			if err != nil {
 				return listRefused(file, err)
 			}
@@ -121,7 +121,7 @@ func (c *ctl) moveCommand(cmd *cobra.Command, q *move.Query, readArgs func([]str
 			if err := c.confirm(cmd, *yes, &plan, preview); err != nil {
 				return err
 			}
-			started, err = move.Client{Client: client}.Submit(ctx, req)
+			started, err = move.SubmitPlan.Call(ctx, client, req)
 			return err
 		})
 		if err != nil {
@@ -205,7 +205,7 @@ func newMoveControl(c *ctl, action, arg, short, long string) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.ID, req.By = args[0], operatorName()
 		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {
-			p, err := move.Client{Client: client}.Control(ctx, req)
+			p, err := move.ControlPlan.Call(ctx, client, req)
 			if err != nil {
 				return err
 			}

@@ -52,7 +52,7 @@ func newMoveStatus(c *ctl) *cobra.Command {
 
 func (c *ctl) listPlans(cmd *cobra.Command) error {
 	return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-		plans, err := move.Client{Client: client}.Plans(ctx)
+		plans, err := move.ListPlans.Do(ctx, client)
 		if err != nil {
 			return codedError{err, 2}
 		}
@@ -78,7 +78,7 @@ func plansTable(plans []move.PlanStatus) output.Table {
 
 func (c *ctl) fetchPlan(cmd *cobra.Command, id string, limit int) (p move.PlanStatus, err error) {
 	err = c.ask(cmd, func(ctx context.Context, client *admin.Client) (err error) {
-		p, err = move.Client{Client: client}.Show(ctx, id, limit)
+		p, err = move.GetPlan.At(id).With("limit", strconv.Itoa(limit)).Do(ctx, client)
 		return err
 	})
 	if refusal, ok := errors.AsType[*admin.Error](err); err != nil && !(ok && refusal.Code == http.StatusConflict) {

@@ -63,7 +63,7 @@ func (c *ctl) resolveNames(cmd *cobra.Command, args []string) (ambiguous error) 
 	// A command that changes things must not take a mistyped shared folder for a user.
 	typed := admin.TypedNames{Backends: texts(backends), Mailboxes: texts(mailboxes), Users: cmd.Flags().Lookup("yes") == nil}
 	_ = c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-		known, err := client.Resolve(ctx, typed)
+		known, err := admin.ResolveNames.Call(ctx, client, typed)
 		if err != nil || len(known.Backends) != len(backends) || len(known.Mailboxes) != len(mailboxes) {
 			return err
 		}

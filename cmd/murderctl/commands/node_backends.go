@@ -2,8 +2,6 @@ package commands
 
 import (
 	"context"
-	"net/http"
-	"net/url"
 
 	"github.com/spf13/cobra"
 
@@ -45,12 +43,12 @@ func newNodeBackends(c *ctl) *cobra.Command {
 // agentBackends returns an agent's backends, after replacing them if any servers are given.
 func agentBackends(ctx context.Context, client *admin.Client, agent string, servers []string) (grants.Grant, error) {
 	if len(servers) == 0 {
-		return admin.Call[grants.Grant](ctx, client, http.MethodGet, grants.Path+"?node="+url.QueryEscape(agent), nil)
+		return grants.Get.With("node", agent).Do(ctx, client)
 	}
 
 	want := grants.Grant{Node: agent}
 	for _, server := range servers {
 		want.Backends = append(want.Backends, mbox.Server(server))
 	}
-	return admin.Call[grants.Grant](ctx, client, http.MethodPost, grants.Path, want)
+	return grants.Set.Call(ctx, client, want)
 }

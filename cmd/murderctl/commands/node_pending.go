@@ -16,7 +16,7 @@ func newNodePending(c *ctl) *cobra.Command {
 		Example: "  murderctl node pending",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				pending, err := admin.Call[admin.PendingConfig](ctx, client, "GET", admin.PathPendingConfig, nil)
+				pending, err := admin.GetPendingConfig.Do(ctx, client)
 				if err != nil {
 					return err
 				}

@@ -71,9 +71,9 @@ func (c *ctl) setUpNode(ctx context.Context, cmd *cobra.Command, client *admin.C
 	switch {
 	case err != nil:
 	case token != "":
-		err = client.JoinWithin(ctx, token, time.Minute)
+		_, err = admin.JoinCluster.Call(ctx, client, admin.JoinRequest{Token: token, Timeout: time.Minute})
 	case before.ClusterID == "" || isSecondCluster(before): // the node refuses the latter, and says what to do
-		_, err = client.Init(ctx, admin.InitRequest{})
+		_, err = admin.InitCluster.Call(ctx, client, admin.InitRequest{})
 	}
 	if err != nil {
 		return err

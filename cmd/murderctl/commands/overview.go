@@ -15,6 +15,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/moves/move"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/cluster/pairs/switchover"
 	"murder/cmd/murderctl/output"
 )
@@ -24,12 +25,12 @@ const shownRows = 8
 
 // overview is the output of murderctl status.
 type overview struct {
-	OK       bool              `json:"ok"` // no finding is a problem
-	Cluster  admin.Status      `json:"cluster"`
-	Backends []admin.Backend   `json:"backends"`
-	Replicas []failover.Status `json:"replicas"`
-	Jobs     []move.PlanStatus `json:"jobs"` // that are not finished, or have failed moves
-	Findings []admin.Finding   `json:"findings"`
+	OK       bool                `json:"ok"` // no finding is a problem
+	Cluster  admin.Status        `json:"cluster"`
+	Backends []admin.Backend     `json:"backends"`
+	Replicas []pairstatus.Status `json:"replicas"`
+	Jobs     []move.PlanStatus   `json:"jobs"` // that are not finished, or have failed moves
+	Findings []admin.Finding     `json:"findings"`
 	// Switchovers are those that are not finished.
 	Switchovers []switchover.Status `json:"switchovers,omitempty"`
 	// Unknown says why a part could not be read.
@@ -74,28 +75,28 @@ func fetchOverview(ctx context.Context, client *admin.Client) (overview, error) 
 	var (
 		o                                                         overview
 		backends                                                  admin.BackendList
-		replicas                                                  []failover.Status
+		replicas                                                  []pairstatus.Status
 		plans                                                     []move.PlanStatus
 		statusErr, findingsErr, backendsErr, replicasErr, jobsErr error
 		all                                                       sync.WaitGroup
 	)
 	all.Go(func() { o.Cluster, statusErr = client.Status(ctx) })
 	all.Go(func() {
-		replicas, replicasErr = admin.Call[[]failover.Status](ctx, client, "GET", failover.PathReplicas, nil)
+		replicas, replicasErr = failover.ListPairs.Do(ctx, client)
 	})
-	all.Go(func() { plans, jobsErr = move.Client{Client: client}.Plans(ctx) })
+	all.Go(func() { plans, jobsErr = move.ListPlans.Do(ctx, client) })
 	all.Go(func() {
 		// An error is ignored: older nodes lack this route, and the findings name these switchovers too.
-		latest, _ := admin.Call[[]switchover.Status](ctx, client, "GET", switchover.Path, nil)
+		latest, _ := switchover.List.Do(ctx, client)
 		o.Switchovers = slices.DeleteFunc(latest, func(s switchover.Status) bool { return s.Finished })
 	})
 	all.Go(func() { // the findings first: they make the frontends probe
-		o.Findings, findingsErr = client.Findings(ctx)
-		backends, backendsErr = client.AllNodes().Backends(ctx)
+		o.Findings, findingsErr = admin.ListFindings.Do(ctx, client)
+		backends, backendsErr = admin.ListBackends.Do(ctx, client.AllNodes())
 	})
 	all.Wait()
 	o.OK = !slices.ContainsFunc(o.Findings, func(f admin.Finding) bool { return f.Level == admin.LevelProblem })
-	o.Backends, o.Replicas = append([]admin.Backend{}, backends.Backends...), append([]failover.Status{}, replicas...)
+	o.Backends, o.Replicas = append([]admin.Backend{}, backends.Backends...), append([]pairstatus.Status{}, replicas...)
 	o.Jobs = append([]move.PlanStatus{}, slices.DeleteFunc(plans, func(p move.PlanStatus) bool { return p.Finished() && p.Failed == 0 })...)
 	o.Unknown = make(map[string]string)
 	for part, err := range map[string]error{"backends": backendsErr, "replicas": replicasErr, "jobs": jobsErr} {
@@ -228,7 +229,7 @@ func (o overview) replicas() []string {
 	for _, r := range o.Replicas {
 		row := fmt.Sprintf("%s to %s: %s", r.Backend, r.Replica, r.BriefLag())
 		switch {
-		case r.State != failover.StateActive:
+		case r.State != pairstatus.StateActive:
 			row = fmt.Sprintf("%s is %s; %s has taken over", r.Backend, r.Condition(), r.Replica)
 		case r.Replica == "":
 			row = r.Backend + " has no replica"

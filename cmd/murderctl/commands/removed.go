@@ -2,8 +2,6 @@ package commands
 
 import (
 	"context"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -28,13 +26,13 @@ func newRemoved(c *ctl) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 			for _, id := range *stopped {
-				if _, err := admin.Call[admin.None](ctx, client, http.MethodDelete, admin.PathRemoved+"/"+url.PathEscape(id), nil); err != nil {
+				if _, err := admin.ConfirmRemoved.At(id).Do(ctx, client); err != nil {
 					return err
 				}
 				cmd.PrintErrln(id, "is recorded as stopped")
 			}
 
-			list, err := admin.Call[[]admin.RemovedNode](ctx, client, http.MethodGet, admin.PathRemoved, nil)
+			list, err := admin.ListRemoved.Do(ctx, client)
 			if err != nil {
 				return err
 			}
@@ -75,7 +73,7 @@ func awaitConfirmation(ctx context.Context, client *admin.Client, id string) boo
 	ctx, cancel := context.WithTimeout(ctx, removedLimit)
 	defer cancel()
 	for {
-		list, err := admin.Call[[]admin.RemovedNode](ctx, client, http.MethodGet, admin.PathRemoved, nil)
+		list, err := admin.ListRemoved.Do(ctx, client)
 		if err != nil { // also the timeout, or an earlier release
 			return false
 		}

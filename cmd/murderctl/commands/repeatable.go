@@ -2,6 +2,7 @@ package commands
 
 import (
 	"errors"
+	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,14 +17,13 @@ type unchangedAnswer struct {
 	Reason    string `json:"reason"`
 }
 
-// repeatable adds a flag with which a command succeeds if it is refused because its work is already done. That refusal is recognised
-// by a phrase, because released nodes give it no code of its own.
-func (c *ctl) repeatable(cmd *cobra.Command, flag, usage, phrase string) *cobra.Command {
+// repeatable adds a flag with which a command succeeds if it is refused because its work is already done.
+func (c *ctl) repeatable(cmd *cobra.Command, flag, usage string, isDone func(refusal *admin.Error) bool) *cobra.Command {
 	enabled, run := cmd.Flags().Bool(flag, false, usage), cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
 		refusal, ok := errors.AsType[*admin.Error](err)
-		if !*enabled || !ok || !strings.Contains(refusal.Message, phrase) {
+		if !*enabled || !ok || refusal.Code != http.StatusConflict || !isDone(refusal) {
 			return err
 		}
 
@@ -34,4 +34,14 @@ func (c *ctl) repeatable(cmd *cobra.Command, flag, usage, phrase string) *cobra.
 		return nil
 	}
 	return cmd
+}
+
+// isRegistered also knows the words of 0.6.0, which sends no code. Otherwise scripts would fail during an upgrade.
+func isRegistered(refusal *admin.Error) bool {
+	return refusal.Cause == admin.CodeRegistered || strings.HasSuffix(refusal.Message, "is registered already")
+}
+
+// isNoMember goes by the leader's words, because a refusal between nodes has no code. The node's own list of members may be behind.
+func isNoMember(refusal *admin.Error) bool {
+	return strings.Contains(refusal.Message, "is not a member: see")
 }

@@ -83,7 +83,7 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 
 // contestedFolders returns a further line for the plan if folders below a name are in conflict too.
 func contestedFolders(ctx context.Context, client *admin.Client, name string) string {
-	conflicts, _ := client.Conflicts(ctx) // the plan is valid without the warning
+	conflicts, _ := admin.ListConflicts.Do(ctx, client) // the plan is valid without the warning
 	var folders []string
 	for _, k := range conflicts {
 		if mbox.Name(k.Name).Below(mbox.Name(name)) {

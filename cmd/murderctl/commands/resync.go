@@ -112,7 +112,7 @@ func newResync(c *ctl) *cobra.Command {
 
 // backendNames returns the servers on which a command may log in, and warns of the others.
 func backendNames(ctx context.Context, cmd *cobra.Command, client *admin.Client) ([]string, error) {
-	list, err := client.Backends(ctx)
+	list, err := admin.ListBackends.Do(ctx, client)
 	if err != nil {
 		return nil, err
 	}

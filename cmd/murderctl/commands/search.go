@@ -21,7 +21,7 @@ func newMailboxSearch(c *ctl) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				q.Text = args[0]
-				found, err := client.Search(ctx, q)
+				found, err := admin.Search.WithQuery(q.Values()).Do(ctx, client)
 				if err != nil {
 					return err
 				}

@@ -28,7 +28,7 @@ func newSessionList(c *ctl) *cobra.Command {
 		Example: "  murderctl session list --user jane",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				a, err := scope.of(client).Sessions(ctx, user)
+				a, err := admin.ListSessions.With("user", user).Do(ctx, scope.of(client))
 				if err != nil {
 					return err
 				}
@@ -108,7 +108,7 @@ func newBackendList(c *ctl) *cobra.Command {
 			"  murderctl backend list -o wide",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				a, err := scope.of(client).Backends(ctx)
+				a, err := admin.ListBackends.Do(ctx, scope.of(client))
 				if err != nil {
 					return err
 				}
@@ -146,12 +146,7 @@ func newBackendStatus(c *ctl) *cobra.Command {
 			"  murderctl backend status be1.example.org --ping",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				client = scope.of(client)
-				list := client.Backends
-				if ping {
-					list = client.PingBackends
-				}
-				a, err := list(ctx)
+				a, err := admin.ListBackends.WithFlag("ping", ping).Do(ctx, scope.of(client))
 				if err != nil {
 					return err
 				}
@@ -207,7 +202,7 @@ func newAllowShrink(c *ctl) *cobra.Command {
 		Example: "  murderctl node allow-shrink",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				if err := client.AllowShrink(ctx); err != nil {
+				if _, err := admin.AllowShrink.Do(ctx, client); err != nil {
 					return err
 				}
 				c.done(cmd, "the next dump of this node may be of any size")

@@ -51,7 +51,7 @@ func newSessionKick(c *ctl) *cobra.Command {
 
 func (c *ctl) kick(cmd *cobra.Command, id, reason string) (node string, err error) {
 	err = c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-		a, err := client.Kick(ctx, id, reason, operatorName())
+		a, err := admin.KickSession.At(id).With("reason", reason).With("by", operatorName()).Do(ctx, client)
 		node = a.Node
 		return err
 	})
@@ -101,7 +101,7 @@ func (c *ctl) kickUser(cmd *cobra.Command, user, reason string) error {
 
 func (c *ctl) sessionsOf(cmd *cobra.Command, user string) (list admin.SessionList, err error) {
 	err = c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-		list, err = client.Sessions(ctx, user)
+		list, err = admin.ListSessions.With("user", user).Do(ctx, client)
 		return err
 	})
 	return list, err

@@ -24,7 +24,7 @@ func newTokenCreate(c *ctl) *cobra.Command {
 		Example: "  murderctl cluster token create --role frontend --uses 4 --lifetime 24h",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				a, err := client.CreateToken(ctx, req)
+				a, err := admin.CreateToken.Call(ctx, client, req)
 				if err != nil {
 					return err
 				}
@@ -44,7 +44,7 @@ func newTokenCreate(c *ctl) *cobra.Command {
 	cmd.Flags().StringVar(&req.Role, "role", "", "`role` of the joining node: coordinator, frontend or agent")
 	cmd.Flags().IntVar(&req.Uses, "uses", 1, "number of nodes that can join with it")
 	cmd.Flags().DurationVar(&req.Lifetime, "lifetime", time.Hour, "time until the token expires")
-	cmd.MarkFlagRequired("role")
+	_ = cmd.MarkFlagRequired("role") // the flag exists
 	return cmd
 }
 
@@ -54,7 +54,7 @@ func newTokenList(c *ctl) *cobra.Command {
 		Example: "  murderctl cluster token list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				tokens, err := client.Tokens(ctx)
+				tokens, err := admin.ListTokens.Do(ctx, client)
 				if err != nil {
 					return err
 				}
@@ -87,7 +87,7 @@ func newTokenRevoke(c *ctl) *cobra.Command {
 				id = token.ID
 			}
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				if err := client.RevokeToken(ctx, id); err != nil {
+				if _, err := admin.RevokeToken.At(id).Do(ctx, client); err != nil {
 					return err
 				}
 				c.done(cmd, "token %s is revoked; nodes that joined with it remain members", id)

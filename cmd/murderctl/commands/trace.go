@@ -118,11 +118,11 @@ const allRecords = math.MinInt
 
 func fetchTrace(ctx context.Context, client *admin.Client, q admin.TraceQuery, progress func()) (admin.Trace, error) {
 	if q.Limit != allRecords {
-		return client.Trace(ctx, q)
+		return admin.TraceMail.WithQuery(q.Values()).Do(ctx, client)
 	}
 
 	q.Limit = 250
-	all, err := client.Trace(ctx, q)
+	all, err := admin.TraceMail.WithQuery(q.Values()).Do(ctx, client)
 	for err == nil && all.More {
 		// The next page begins with the records of this one's last instant, of which it may have only some.
 		q.Until = all.Deliveries[len(all.Deliveries)-1].At
@@ -133,7 +133,7 @@ func fetchTrace(ctx context.Context, client *admin.Client, q admin.TraceQuery, p
 
 		progress()
 		var page admin.Trace
-		page, err = client.Trace(ctx, q)
+		page, err = admin.TraceMail.WithQuery(q.Values()).Do(ctx, client)
 		all.Deliveries, all.More = append(all.Deliveries[:complete], page.Deliveries...), page.More
 		all.TimedOut, all.Only = all.TimedOut || page.TimedOut, cmp.Or(all.Only, page.Only)
 		for _, warning := range page.Warnings {
@@ -160,7 +160,7 @@ func (c *ctl) locateMessage(ctx context.Context, cmd *cobra.Command, client *adm
 	if output.Format(c.format).ForPeople() {
 		cmd.PrintErrf("Searching the folders of %s ...\n", req.User)
 	}
-	located, err := client.Locate(ctx, req)
+	located, err := admin.LocateMessage.Call(ctx, client, req)
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,6 @@ package commands
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -31,7 +30,7 @@ func newMailboxUndelete(c *ctl) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.Name = args[0]
 		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {
-			report, err := admin.Call[undelete.Report](ctx, client, http.MethodPost, undelete.Path, req)
+			report, err := undelete.Undelete.Call(ctx, client, req)
 			if err != nil {
 				return err
 			}
@@ -47,7 +46,7 @@ func newMailboxUndelete(c *ctl) *cobra.Command {
 				return err
 			}
 			req.Apply, req.Fingerprint = true, report.Fingerprint
-			if report, err = admin.Call[undelete.Report](ctx, client, http.MethodPost, undelete.Path, req); err != nil {
+			if report, err = undelete.Undelete.Call(ctx, client, req); err != nil {
 				return err
 			}
 			return c.show(cmd, report, t)

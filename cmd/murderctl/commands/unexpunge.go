@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -47,7 +46,7 @@ func newMailboxUnexpunge(c *ctl) *cobra.Command {
 }
 
 func (c *ctl) unexpunge(ctx context.Context, cmd *cobra.Command, client *admin.Client, req provision.UnexpungeRequest, yes bool) error {
-	report, err := admin.Call[provision.UnexpungeReport](ctx, client, http.MethodPost, provision.PathUnexpunge, req)
+	report, err := provision.Unexpunge.Call(ctx, client, req)
 	if err != nil {
 		return err
 	}
@@ -67,7 +66,7 @@ func (c *ctl) unexpunge(ctx context.Context, cmd *cobra.Command, client *admin.C
 
 	planned := report.Messages
 	req.Apply, req.Fingerprint = true, report.Fingerprint
-	if report, err = admin.Call[provision.UnexpungeReport](ctx, client, http.MethodPost, provision.PathUnexpunge, req); err != nil {
+	if report, err = provision.Unexpunge.Call(ctx, client, req); err != nil {
 		return err
 	}
 	if report.Messages < planned {

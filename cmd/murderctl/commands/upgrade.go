@@ -138,7 +138,7 @@ func (u *upgrade) run(ctx context.Context, s admin.Status, finalize bool) (err e
 	}
 	ctx, cancel := context.WithTimeout(ctx, u.ctl.timeout)
 	defer cancel()
-	a, err := u.client.Finalize(ctx)
+	a, err := admin.FinalizeVersion.Do(ctx, u.client)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (u *upgrade) order(ctx context.Context, s admin.Status) []status.Wave {
 
 	ctx, cancel := context.WithTimeout(ctx, u.ctl.timeout)
 	defer cancel()
-	list, err := u.client.Backends(ctx)
+	list, err := admin.ListBackends.Do(ctx, u.client)
 	paired := func(b admin.Backend) bool { return b.ReplicaOf != "" || b.Fenced }
 	return status.UpgradeOrder(s, u.to, err != nil || slices.ContainsFunc(list.Backends, paired))
 }
@@ -197,7 +197,7 @@ func (u *upgrade) mayGoDown(ctx context.Context, w status.Wave) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, u.ctl.timeout)
 	defer cancel()
-	d, err := u.client.Digest(ctx)
+	d, err := admin.GetDigest.Do(ctx, u.client)
 	if err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func (u *upgrade) restart(ctx context.Context, id string) error {
 		if err := u.start(ctx, n); err != nil {
 			return fmt.Errorf("restarting node %s: %w", id, err)
 		}
-	} else if err := u.client.Undrain(ctx, id); err != nil { // restarted before, and drained again by hand
+	} else if _, err := admin.UndrainNode.At(id).Do(ctx, u.client); err != nil { // restarted before, and drained again by hand
 		return fmt.Errorf("undraining node %s: %w", id, err)
 	}
 	if err := u.awaitHealthy(ctx, id); err != nil {
@@ -242,7 +242,10 @@ func (u *upgrade) drain(ctx context.Context, n admin.NodeStatus) error {
 	u.say(n.ID, "drain", "")
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	return u.retry(ctx, func() error { return u.client.Drain(ctx, n.ID) }) // nobody may lead at the moment
+	return u.retry(ctx, func() error { // nobody may lead at the moment
+		_, err := admin.DrainNode.At(n.ID).Do(ctx, u.client)
+		return err
+	})
 }
 
 // plainHost matches a name that means nothing to a shell, and that ssh cannot take for an option.

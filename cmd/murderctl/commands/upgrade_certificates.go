@@ -15,7 +15,7 @@ var errRefusesCertificate = errors.New("refuses the certificate")
 
 // checkCertificates stops an upgrade while there are still frontends that can use all backends.
 func (u *upgrade) checkCertificates(ctx context.Context, s admin.Status) error {
-	list, err := u.client.Backends(ctx)
+	list, err := admin.ListBackends.Do(ctx, u.client)
 	if err != nil {
 		return fmt.Errorf("listing the backends: %w", err)
 	}

@@ -40,7 +40,7 @@ func (u *upgrade) notes(ctx context.Context, s admin.Status) []string {
 func (u *upgrade) publicMailboxes(ctx context.Context) (names []string, _ error) {
 	for q := (admin.MailboxQuery{Limit: 10_000}); ; {
 		call, cancel := context.WithTimeout(ctx, u.ctl.timeout)
-		page, err := u.client.Mailboxes(call, q)
+		page, err := admin.ListMailboxes.WithQuery(q.Values()).Do(call, u.client)
 		cancel()
 		if err != nil {
 			return nil, err

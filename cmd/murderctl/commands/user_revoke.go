@@ -2,7 +2,6 @@ package commands
 
 import (
 	"context"
-	"net/http"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -31,7 +30,7 @@ func (c *ctl) revoking(cmd *cobra.Command, file string, a admin.Action, req admi
 		req.File, _ = filepath.Abs(file) // without it, no node uses the file
 		var report admin.RevokeReport
 		err := c.ask(cmd, func(ctx context.Context, client *admin.Client) (err error) {
-			report, err = admin.Call[admin.RevokeReport](ctx, client, http.MethodPost, admin.PathRevoke, req)
+			report, err = admin.RevokeCredential.Call(ctx, client, req)
 			return err
 		})
 

@@ -3,7 +3,6 @@ package commands
 import (
 	"context"
 	"fmt"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +20,7 @@ func newUserLock(c *ctl) *cobra.Command {
 		Example: "  murderctl user lock jane --reason 'password phished, ticket 4711'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.User = args[0]
-			return c.changeLock(cmd, admin.PathLock, req, func(r admin.LockReport) string {
+			return c.changeLock(cmd, admin.LockUser, req, func(r admin.LockReport) string {
 				return fmt.Sprintf("%s is locked; sessions closed: %d", r.User, r.Disconnected)
 			})
 		},
@@ -42,7 +41,7 @@ func newUserUnlock(c *ctl) *cobra.Command {
 		Example: "  murderctl user unlock jane --reason 'new password set'\n  murderctl user unlock jane --reset binding",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.User = args[0]
-			return c.changeLock(cmd, admin.PathUnlock, req, func(r admin.LockReport) string {
+			return c.changeLock(cmd, admin.UnlockUser, req, func(r admin.LockReport) string {
 				if req.Reset != "" {
 					return r.User + " has no " + req.Reset + " now"
 				}
@@ -55,9 +54,9 @@ func newUserUnlock(c *ctl) *cobra.Command {
 	return cmd
 }
 
-func (c *ctl) changeLock(cmd *cobra.Command, path string, req admin.LockRequest, result func(admin.LockReport) string) error {
+func (c *ctl) changeLock(cmd *cobra.Command, e admin.Endpoint[admin.LockRequest, admin.LockReport], req admin.LockRequest, result func(admin.LockReport) string) error {
 	return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-		report, err := admin.Call[admin.LockReport](ctx, client, http.MethodPost, path, req)
+		report, err := e.Call(ctx, client, req)
 		if err != nil {
 			return err
 		}
@@ -65,7 +64,7 @@ func (c *ctl) changeLock(cmd *cobra.Command, path string, req admin.LockRequest,
 			cmd.PrintErrf("warning: only node %s has confirmed the change; the others get it when they catch up\n", report.Only)
 		}
 		printNotes(cmd, nil, report.Missing)
-		if path == admin.PathLock {
+		if e.Path == admin.LockUser.Path {
 			warnNotLocked(cmd, report)
 		}
 		return c.show(cmd, report, output.Table{Foot: result(report)})
@@ -78,7 +77,7 @@ func newUserLocks(c *ctl) *cobra.Command {
 		Example: "  murderctl user locks",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				locks, err := admin.Call[[]admin.UserLock](ctx, client, http.MethodGet, admin.PathLocks, nil)
+				locks, err := admin.ListLocks.Do(ctx, client)
 				if err != nil {
 					return err
 				}

@@ -29,7 +29,7 @@ func newUserStatus(c *ctl) *cobra.Command {
 			"  murderctl user status jane@example.org -o wide",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				s, err := client.UserStatus(ctx, args[0])
+				s, err := admin.GetUserStatus.With("user", args[0]).Do(ctx, client)
 				if err != nil {
 					return err
 				}

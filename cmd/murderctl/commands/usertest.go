@@ -48,7 +48,7 @@ func newUserTest(c *ctl) *cobra.Command {
 				}
 			}
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				t, err := client.TryUser(ctx, q)
+				t, err := admin.TryUser.Call(ctx, client, q)
 				if err != nil {
 					return err
 				}
@@ -134,7 +134,7 @@ func newUserFlushCache(c *ctl) *cobra.Command {
 			}
 			name := strings.Join(args, "")
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				if err := client.ForgetUser(ctx, name, allNodes); err != nil {
+				if _, err := admin.ForgetUser.Call(ctx, client, admin.ForgetRequest{User: name, AllNodes: allNodes}); err != nil {
 					return err
 				}
 				c.done(cmd, "forgotten")

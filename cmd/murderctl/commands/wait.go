@@ -79,7 +79,7 @@ func await(ctx context.Context, client *admin.Client, conditions []string) error
 
 // serves reports why a node should get no clients, as /readyz does.
 func serves(ctx context.Context, client *admin.Client) error {
-	h, err := client.Health(ctx, "/readyz")
+	h, err := admin.CheckReady.Do(ctx, client)
 	if err != nil || h.OK {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/operator/status"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
 	"murder/fsm"
 )
 
@@ -19,16 +20,16 @@ var queriedConditions = map[string]func(context.Context, *admin.Client, admin.St
 }
 
 func queryProtected(ctx context.Context, client *admin.Client, _ admin.Status) error {
-	pairs, err := admin.Call[[]failover.Status](ctx, client, "GET", failover.PathReplicas, nil)
+	pairs, err := failover.ListPairs.Do(ctx, client)
 	return cmp.Or(err, checkProtected(pairs))
 }
 
-func checkProtected(pairs []failover.Status) error {
+func checkProtected(pairs []pairstatus.Status) error {
 	for _, p := range pairs {
 		switch {
-		case p.State != failover.StateActive && p.Job != nil && !p.Job.Finished:
+		case p.State != pairstatus.StateActive && p.Job != nil && !p.Job.Finished:
 			return fmt.Errorf("the failover or return of %s has not finished: see murderctl status", p.Backend)
-		case p.State != failover.StateActive, p.Protected:
+		case p.State != pairstatus.StateActive, p.Protected:
 		case p.Sync != fsm.SyncOff:
 			return fmt.Errorf("%s is not protected: %s", p.Backend, cmp.Or(p.UnprotectedReason, "see murderctl doctor"))
 		case p.Replica != "":
@@ -40,7 +41,7 @@ func checkProtected(pairs []failover.Status) error {
 
 // queryRestartable applies the test that precedes each step of cluster upgrade.
 func queryRestartable(ctx context.Context, client *admin.Client, s admin.Status) error {
-	digests, err := client.Digest(ctx)
+	digests, err := admin.GetDigest.Do(ctx, client)
 	if err != nil {
 		return err
 	}

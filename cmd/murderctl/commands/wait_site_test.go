@@ -3,24 +3,25 @@ package commands
 import (
 	"testing"
 
-	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairjob"
+	"murder/cluster/pairs/pairstatus"
 	"murder/fsm"
 )
 
 func TestWaitForProtected(t *testing.T) {
-	const active = failover.StateActive
+	const active = pairstatus.StateActive
 	for name, c := range map[string]struct {
-		pair failover.Status
+		pair pairstatus.Status
 		met  bool
 	}{
-		"protected":              {failover.Status{State: active, Replica: "r", Sync: fsm.SyncPrefer, Protected: true}, true},
-		"being compared":         {failover.Status{State: active, Replica: "r", Sync: fsm.SyncPrefer}, false},
-		"asynchronous":           {failover.Status{State: active, Replica: "r"}, false},
-		"alone after a failover": {failover.Status{State: active, Sync: fsm.SyncPrefer}, false},
-		"rejoining":              {failover.Status{Replica: "r", Job: &failover.Job{}}, false},
-		"replaced permanently":   {failover.Status{Replica: "r", Job: &failover.Job{Finished: true}}, true},
+		"protected":              {pairstatus.Status{State: active, Replica: "r", Sync: fsm.SyncPrefer, Protected: true}, true},
+		"being compared":         {pairstatus.Status{State: active, Replica: "r", Sync: fsm.SyncPrefer}, false},
+		"asynchronous":           {pairstatus.Status{State: active, Replica: "r"}, false},
+		"alone after a failover": {pairstatus.Status{State: active, Sync: fsm.SyncPrefer}, false},
+		"rejoining":              {pairstatus.Status{Replica: "r", Job: &pairjob.Job{}}, false},
+		"replaced permanently":   {pairstatus.Status{Replica: "r", Job: &pairjob.Job{Finished: true}}, true},
 	} {
-		if err := checkProtected([]failover.Status{c.pair}); (err == nil) != c.met {
+		if err := checkProtected([]pairstatus.Status{c.pair}); (err == nil) != c.met {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

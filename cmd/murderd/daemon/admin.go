@@ -46,7 +46,7 @@ func (d *daemon) routes() []admin.Route {
 		admin.SiteHealthRoutes(host{d.node, d}),
 		admin.ProcessRoutes(d),
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
-		operator.ForgetRoutes(d.node.Operator, &d.failover, d.restored.AwaitsRepair),
+		operator.ForgetRoutes(d.node.Operator, &d.recovery, d.restored.AwaitsRepair),
 		backends.Routes(d.node.Backends()),
 		removal.Routes(&d.removal),
 		sessions.Routes(&d.sessions),
@@ -72,27 +72,25 @@ func (d *daemon) routes() []admin.Route {
 // ownRoutes have handlers in packages that do not import the cluster.
 func (d *daemon) ownRoutes() []admin.Route {
 	return []admin.Route{
-		admin.Raw(admin.Route{Method: "GET", Path: "/metrics", Access: admin.AccessPublic, Summary: "Export the [metrics](metrics.md).",
-			Response: admin.Body{Format: "Prometheus text format"}},
-			obs.MetricsHandler(d.reg).ServeHTTP),
-		admin.Raw(admin.Route{Method: "GET", Path: "/v1/recipients/{addr}", Access: admin.AccessGuest,
+		admin.Endpoint[admin.None, admin.None]{Method: "GET", Path: "/metrics", Access: admin.AccessPublic, Summary: "Export the [metrics](metrics.md).",
+			Response: admin.Body{Format: "Prometheus text format", MediaType: "text/plain"},
+		}.HandleRaw(obs.MetricsHandler(d.reg).ServeHTTP),
+		admin.Endpoint[admin.None, socketmap.Recipient]{Method: "GET", Path: "/v1/recipients/{addr}", Access: admin.AccessGuest,
 			Summary:  "Check whether mail for an address can be delivered, on a node that delivers mail.",
 			Query:    []admin.Param{{Name: "stale", Summary: "`ok` accepts \"not found\" from the local map without a consistent read"}},
-			Response: admin.BodyOf[socketmap.Recipient]("with status 200, 404 or 503")},
-			d.recipient),
-		admin.JSON(admin.Route{Method: "GET", Path: admin.PathPendingConfig, Access: admin.AccessAdmin,
-			Summary: "List the keys in the node's file that wait for a reload or a restart."},
-			func(context.Context, *http.Request, admin.None) (admin.PendingConfig, error) {
-				_, changes, err := d.prepareReload()
-				return admin.PendingConfig{Reload: append([]string{}, changes.Applied...), Restart: append([]string{}, changes.NeedRestart...)}, err
-			}),
+			Response: admin.Body{Format: "with status 200, 404 or 503", Statuses: []int{http.StatusNotFound, http.StatusServiceUnavailable}},
+		}.HandleRaw(d.recipient),
+		admin.GetPendingConfig.Handle(func(context.Context, admin.None) (admin.PendingConfig, error) {
+			_, changes, err := d.prepareReload()
+			return admin.PendingConfig{Reload: append([]string{}, changes.Applied...), Restart: append([]string{}, changes.NeedRestart...)}, err
+		}),
 	}
 }
 
 // guardByVersion refuses changes below fsm.VersionServing, except those that an operator may need to get the cluster there.
 func (d *daemon) guardByVersion(routes []admin.Route) []admin.Route {
 	for i, r := range routes {
-		needed := strings.HasPrefix(r.Path, "/v1/cluster/") || r.Path == "/v1/plans" || r.Path == "/v1/events"
+		needed := strings.HasPrefix(r.Path, "/v1/cluster/") || r.Path == "/v1/plans" || r.Path == admin.ReportAction.Path
 		if r.Method != http.MethodGet && !needed {
 			routes[i] = r.Guarded(func() error { return cluster.CheckServing(d.node) })
 		}
@@ -104,12 +102,15 @@ func (d *daemon) guardByVersion(routes []admin.Route) []admin.Route {
 func allRoutes() []admin.Route { return (&daemon{node: new(cluster.Node)}).routes() }
 
 func newAdminReference() *cobra.Command {
-	return &cobra.Command{
-		Use: "admin-api", Short: "Write docs/reference/admin-api.md", Args: cobra.NoArgs, Hidden: true,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return admin.WriteReference(cmd.OutOrStdout(), allRoutes())
-		},
+	cmd := &cobra.Command{Use: "admin-api", Short: "Write docs/reference/admin-api.md", Args: cobra.NoArgs, Hidden: true}
+	openAPI := cmd.Flags().Bool("openapi", false, "write docs/reference/openapi.json instead")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *openAPI {
+			return admin.WriteOpenAPI(cmd.OutOrStdout(), allRoutes())
+		}
+		return admin.WriteReference(cmd.OutOrStdout(), allRoutes())
 	}
+	return cmd
 }
 
 // openAdmin serves the admin API on its socket, and the unauthenticated part of it on a TCP port.

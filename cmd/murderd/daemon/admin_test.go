@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"io"
 	"net"
 	"os"
 	"os/user"
@@ -13,14 +14,16 @@ import (
 	"murder/cluster/admin"
 )
 
-func TestAdminAPIPageIsCurrent(t *testing.T) {
-	var b bytes.Buffer
-	if err := admin.WriteReference(&b, allRoutes()); err != nil {
-		t.Fatal(err)
-	}
-	have, err := os.ReadFile("../../../docs/reference/admin-api.md")
-	if err != nil || !bytes.Equal(have, b.Bytes()) {
-		t.Error("docs/reference/admin-api.md differs from the route table: run make docs", err)
+func TestAdminAPIPagesAreCurrent(t *testing.T) {
+	for name, write := range map[string]func(io.Writer, []admin.Route) error{"admin-api.md": admin.WriteReference, "openapi.json": admin.WriteOpenAPI} {
+		var b bytes.Buffer
+		if err := write(&b, allRoutes()); err != nil {
+			t.Fatal(err)
+		}
+		have, err := os.ReadFile("../../../docs/reference/" + name)
+		if err != nil || !bytes.Equal(have, b.Bytes()) {
+			t.Errorf("docs/reference/%s differs from the route table: run make docs (%v)", name, err)
+		}
 	}
 }
 

@@ -16,6 +16,9 @@ import (
 	"murder/cluster/pairs/failover"
 	"murder/cluster/pairs/pairhistory"
 	"murder/cluster/pairs/pairoptions"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/recovery"
+	"murder/cluster/pairs/replication"
 	"murder/cluster/pairs/switchover"
 	"murder/cluster/pairs/syncrep"
 	clusterservice "murder/cluster/service"
@@ -37,16 +40,21 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 		Replicate: d.syncrep.Replicate, AppPasswords: d.appPasswordsOf, AppDatabases: d.appDatabasesOf, ForgetLogins: d.forgetLogins})
 	d.undeleter.Register(h, registry, &d.syncrep)
 	d.checkup.Register(h, checkup.Config{Backends: registry, Frontend: d.checkedFrontend, Logins: d.operations.logins,
-		Replication: d.failover.CheckReplication})
+		Replication: d.pairStatus.CheckReplication})
 	d.reconciler.Register(h, reconcile.Config{Backends: registry, Migrating: d.cfg.Migration.Master != "", Doubt: d.syncrep.Doubt,
 		Every: func() time.Duration { return d.reloaded.Load().Reconcile.Every.Duration }})
 	d.relay.Register(h, d.relayConfig(registry))
+	d.pairs.Register(h)
+	d.monitor.Register(h, replication.Config{Backends: registry, Relay: &d.relay, Pairs: &d.pairs, Ping: d.pairStatus.Ping})
 	d.syncrep.Register(h, d.syncrepConfig(registry))
-	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
-		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
+	fenceExec := func() []string { return d.reloaded.Load().Failover.FenceExec }
+	d.pairStatus.Register(h, pairstatus.Config{Backends: registry, Pairs: &d.pairs, Monitor: &d.monitor, FenceExec: fenceExec})
+	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep, Pairs: &d.pairs,
+		Monitor: &d.monitor, Status: &d.pairStatus, FenceExec: fenceExec})
+	d.recovery.Register(h, recovery.Config{Backends: registry, Jobs: runner, Sync: &d.syncrep, Stalled: d.failover.StalledReturn})
 	pairoptions.Register(h, d.syncWatch())
 	d.restored.Register(h, registry, d.failover.RepairRestored)
-	d.console.history.Register(h, pairhistory.Config{Statuses: d.failover.Statuses,
+	d.console.history.Register(h, pairhistory.Config{Statuses: d.pairStatus.Local,
 		File: filepath.Join(d.cfg.Node.DataDir, "pair-history.json")})
 	d.console.quotas.Register(h, registry)
 	d.enroll.Register(h, d.enrollConfig(registry))
@@ -61,7 +69,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 
 func (d *daemon) syncrepConfig(registry *backends.Registry) syncrep.Config {
 	cfg := syncrep.Config{Barrier: d.relay.Barrier, Responds: registry.Responds, Unrouted: d.lacksProxyTransport,
-		Pairs: &d.failover, DataDir: d.cfg.Node.DataDir}
+		Pairs: &d.pairs, Monitor: &d.monitor, DataDir: d.cfg.Node.DataDir}
 	if d.cfg.Serves() {
 		cfg.Recent = &d.userStatus.Recent
 	}
@@ -113,7 +121,8 @@ func (o *operations) logins() (list []checkup.Login) {
 		return nil
 	}
 	for _, l := range srv.Logins() {
-		list = append(list, checkup.Login{Peer: l.Peer, Identity: l.Identity, Known: l.Known, Servers: l.Servers, Refusal: l.Refusal, Age: time.Since(l.At)})
+		list = append(list, checkup.Login{Peer: l.Peer, Identity: l.Identity, Known: l.Known, Servers: l.Servers,
+			Refusal: l.Refusal, Fenced: l.Fenced, Unauthorized: l.Unauthorized, Age: time.Since(l.At)})
 	}
 	return list
 }

@@ -100,7 +100,7 @@ func runningBackends(ctx context.Context, socket string, asked bool) (names []mb
 	if err != nil || status.ClusterID == "" || status.Version >= fsm.Version8 && !asked {
 		return nil, nil, err
 	}
-	list, err := client.Backends(ctx)
+	list, err := admin.ListBackends.Do(ctx, client)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -60,11 +60,9 @@ func (d *daemon) consoleRoutes() []admin.Route {
 		Recipient: d.recipientOf,
 	})
 	routes = slices.Concat(routes, events.Routes(&d.events), pairhistory.Routes(&d.console.history), nearquota.Routes(&d.console.quotas))
-	return append(routes, admin.JSON(admin.Route{Method: "POST", Path: "/v1/console/links", Subject: "a console link", Event: "created", Access: admin.AccessAdmin,
-		Summary: "Create a link that logs in one browser to this node's [console](../guides/console.md), within 60 seconds."},
-		func(ctx context.Context, _ *http.Request, req admin.ConsoleLinkRequest) (admin.ConsoleLink, error) {
-			return d.consoleLink(cmp.Or(admin.CallerOf(ctx).Operator(req.By), "operator"))
-		}))
+	return append(routes, admin.CreateConsoleLink.Handle(func(_ context.Context, req admin.ConsoleLinkRequest) (admin.ConsoleLink, error) {
+		return d.consoleLink(cmp.Or(req.By, "operator"))
+	}))
 }
 
 // recipientOf returns the mailbox that receives the mail for an address.

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -11,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"murder/cluster"
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/migration"
+	"murder/cluster/peer/identity"
 	clusterservice "murder/cluster/service"
 	"murder/lmtp"
 	"murder/mupdate"
@@ -89,6 +88,7 @@ func (o *operations) clear() {
 
 // registerServices adds the services of this process to its node.
 func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Registry) {
+	d.registerProcess(h)
 	d.sessions.Register(h, d.canonicalUser)
 	d.isolation.Register(h)
 	d.registerConsole(h)
@@ -102,20 +102,21 @@ func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Reg
 	d.registerBackendServices(h, registry)
 }
 
-// answers are what this process tells a coordinator.
-func (d *daemon) answers() map[string]cluster.Answerer {
-	return map[string]cluster.Answerer{
-		askForget: func(_ context.Context, body json.RawMessage) (any, error) {
-			var user string
-			err := json.Unmarshal(body, &user)
-			if err == nil {
-				d.users.forget(d.canonicalUser(user))
-			}
-			return err == nil, err
-		},
-		migration.AskFollowers: func(context.Context, json.RawMessage) (any, error) { return d.operations.followers(), nil },
-		migration.AskSignOns:   func(context.Context, json.RawMessage) (any, error) { return d.operations.signOns(), nil },
-	}
+// registerProcess adds the calls that coordinators send to this process.
+func (d *daemon) registerProcess(h *clusterservice.Host) {
+	d.host = h
+	h.Register(clusterservice.Service{Name: "process", Calls: []clusterservice.Call{
+		askForget.Handle(func(_ context.Context, _ identity.Member, user string) (bool, error) {
+			d.users.forget(d.canonicalUser(user))
+			return true, nil
+		}),
+		migration.AskFollowers.Handle(func(context.Context, identity.Member, clusterservice.None) ([]netip.Addr, error) {
+			return d.operations.followers(), nil
+		}),
+		migration.AskSignOns.Handle(func(context.Context, identity.Member, clusterservice.None) ([]admin.SignOn, error) {
+			return d.operations.signOns(), nil
+		}),
+	}})
 }
 
 // Backends implements admin.Process.

@@ -38,10 +38,15 @@ import (
 	"murder/cluster/operator/events"
 	"murder/cluster/operator/settings"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/recovery"
 	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/replication"
 	"murder/cluster/pairs/restored"
+	"murder/cluster/pairs/supervisor"
 	"murder/cluster/pairs/switchover"
 	"murder/cluster/pairs/syncrep"
+	clusterservice "murder/cluster/service"
 	"murder/cluster/users/sessions"
 	"murder/cluster/users/userlock"
 	"murder/cluster/users/userstatus"
@@ -113,6 +118,7 @@ type daemon struct {
 	certs    certificates
 	users    *users
 	node     *cluster.Node
+	host     *clusterservice.Host
 	admin    []*http.Server
 	backends *backend.Set
 	// recipients answers look-ups of addresses once delivery is open.
@@ -125,7 +131,11 @@ type daemon struct {
 	restored   restored.Service
 	mover      move.Service
 	planner    drain.Service
+	pairs      supervisor.Supervisor
+	monitor    replication.Monitor
+	pairStatus pairstatus.Service
 	failover   failover.Service
+	recovery   recovery.Service
 	enroll     enroll.Service
 	switchover switchover.Service
 	relay      relay.Service
@@ -320,7 +330,6 @@ func (d *daemon) openNode() error {
 		TrailingLogs:       c.TrailingLogs,
 		Findings:           d.findings,
 		Register:           d.registerServices,
-		Answers:            d.answers(),
 		AuthorizedBackends: authorizedBackends(&d.cfg.MUPDATE),
 		Migration:          old,
 		Serving:            func() bool { return d.serving.Load() || d.leaving.Load() },
@@ -335,7 +344,7 @@ func (d *daemon) openNode() error {
 	if err != nil {
 		return fmt.Errorf("opening the node: %w", err)
 	}
-	node.Operator.Outages = d.failover.Outages
+	node.Operator.Outages = d.pairStatus.Outages
 	node.Operator.Settings = d.settings.Findings
 	d.node = node
 	return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
+	clusterservice "murder/cluster/service"
 	"murder/cluster/users/userstatus"
 	"murder/internal/auth/oidc"
 )
@@ -46,7 +47,7 @@ func (d *daemon) place(source string) string {
 }
 
 // askForget is put to the processes of all nodes.
-const askForget = "process-forget"
+var askForget = clusterservice.Method[string, bool]{Name: "process-forget", Access: clusterservice.Coordinators}
 
 // ForgetUser implements admin.Process.
 func (d *daemon) ForgetUser(ctx context.Context, user string, everywhere bool) error {
@@ -62,14 +63,10 @@ func (d *daemon) ForgetUser(ctx context.Context, user string, everywhere bool) e
 		d.users.forget(name)
 		return nil
 	}
-	replies, err := d.node.AskAll(ctx, askForget, name)
-	if err != nil {
-		return err
-	}
 	var missing []string
-	for _, r := range replies {
+	for _, r := range askForget.AskAll(ctx, d.host, name) {
 		if r.Err != nil {
-			missing = append(missing, r.Node+": "+r.Err.Error())
+			missing = append(missing, r.Node.ID+": "+r.Err.Error())
 		}
 	}
 	if len(missing) > 0 {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"murder/cluster/admin"
 	"murder/internal/config"
 )
 
@@ -28,7 +29,7 @@ func (r *runner) printConsoleLink(ctx context.Context) {
 		return
 	}
 	defer client.Close()
-	if link, err := client.ConsoleLink(ctx, "dev"); err == nil {
+	if link, err := admin.CreateConsoleLink.Call(ctx, client, admin.ConsoleLinkRequest{By: "dev"}); err == nil {
 		r.print("Web console: %s", link.URL)
 	}
 	r.print("A login link works once, within 60 seconds. For a new one: murderctl --addr %s console", first.socket)

@@ -117,7 +117,7 @@ func (r *runner) join(ctx context.Context) error {
 		return err
 	}
 	if !member {
-		if _, err := client.Init(ctx, admin.InitRequest{Force: true}); err != nil {
+		if _, err := admin.InitCluster.Call(ctx, client, admin.InitRequest{Force: true}); err != nil {
 			return fmt.Errorf("creating a cluster on %s: %w", first.id, err)
 		}
 	}
@@ -132,7 +132,7 @@ func (r *runner) join(ctx context.Context) error {
 			continue
 		}
 		if tokens[n.role] == "" {
-			t, err := client.CreateToken(ctx, admin.TokenRequest{Role: n.role, Uses: len(r.plan.ofRole(n.role))})
+			t, err := admin.CreateToken.Call(ctx, client, admin.TokenRequest{Role: n.role, Uses: len(r.plan.ofRole(n.role))})
 			if err != nil {
 				return fmt.Errorf("creating a join token for a %s: %w", n.role, err)
 			}
@@ -142,7 +142,7 @@ func (r *runner) join(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := c.Join(ctx, tokens[n.role]); err != nil {
+		if _, err := admin.JoinCluster.Call(ctx, c, admin.JoinRequest{Token: tokens[n.role]}); err != nil {
 			return fmt.Errorf("joining %s: %w", n.id, err)
 		}
 	}

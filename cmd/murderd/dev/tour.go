@@ -136,7 +136,7 @@ func (g *guide) recordAt(ctx context.Context, n *node, name mbox.Name, server st
 		return err
 	}
 	defer client.Close()
-	m, err := client.Mailbox(ctx, string(name), true)
+	m, err := admin.GetMailbox.At(string(name)).WithFlag("consistent", true).Do(ctx, client)
 	if err != nil {
 		return fmt.Errorf("querying %s for %s: %w", n.id, name, err)
 	}
@@ -334,7 +334,7 @@ func (g *guide) equal(ctx context.Context) (string, error) {
 	defer client.Close()
 	want := g.o.Coordinators + g.o.Frontends
 	for {
-		report, err := client.Digest(ctx)
+		report, err := admin.GetDigest.Do(ctx, client)
 		if err == nil && report.Equal && len(report.Nodes) == want {
 			return fmt.Sprintf("%d copies, each with digest %s at index %d", want, report.Nodes[0].Digest, report.Index), nil
 		}

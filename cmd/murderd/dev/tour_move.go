@@ -71,8 +71,7 @@ func (g *guide) move(ctx context.Context, user Account, to Backend) (status move
 		return status, err
 	}
 	defer conn.Close()
-	client := move.Client{Client: conn}
-	preview, err := client.Preview(ctx, move.Query{Users: []string{user.Name}, To: to.Name})
+	preview, err := move.PreviewPlan.Call(ctx, conn, move.Query{Users: []string{user.Name}, To: to.Name})
 	if err != nil {
 		return status, err
 	}
@@ -80,8 +79,8 @@ func (g *guide) move(ctx context.Context, user Account, to Backend) (status move
 	for _, m := range preview.Moves {
 		req.Moves = append(req.Moves, m.Request)
 	}
-	for status, err = client.Submit(ctx, req); err == nil; time.Sleep(pollPause) {
-		if status, err = client.Show(ctx, strconv.Itoa(int(status.ID)), 1); err != nil {
+	for status, err = move.SubmitPlan.Call(ctx, conn, req); err == nil; time.Sleep(pollPause) {
+		if status, err = move.GetPlan.At(strconv.Itoa(int(status.ID))).With("limit", "1").Do(ctx, conn); err != nil {
 			break
 		}
 		if m := status.Moves[0]; status.Done == 1 {

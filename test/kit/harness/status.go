@@ -79,7 +79,7 @@ func (c *Cluster) AwaitReady(ctx context.Context, id string) error {
 		if err := c.running(id); err != nil {
 			return h, err
 		}
-		if h, err = client.Health(ctx, "/readyz"); err == nil && !h.OK {
+		if h, err = admin.CheckReady.Do(ctx, client); err == nil && !h.OK {
 			err = fmt.Errorf("%s is not ready: %+v", id, h.Checks)
 		}
 		return h, err
@@ -107,7 +107,7 @@ func (c *Cluster) Equal() error {
 	defer client.Close()
 	unreachable := func(n admin.NodeDigest) bool { return n.Error != "" }
 	report, err := poll(ctx, func() (admin.DigestReport, error) {
-		r, err := client.Digest(ctx)
+		r, err := admin.GetDigest.Do(ctx, client)
 		if err != nil {
 			return r, err
 		}

@@ -1,0 +1,72 @@
+package pairstatus
+
+import (
+	"errors"
+	"fmt"
+
+	"murder/cluster/pairs/pairjob"
+	"murder/cluster/pairs/replication"
+	"murder/cluster/pairs/syncrep"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// judgeRedundancy adds whether the backend has a working replica. predecessor is from backends.Unreplicated.
+func (s *Status) judgeRedundancy(v *fsm.View, predecessor mbox.Server, jobs map[mbox.Server]*pairjob.Job) {
+	if s.State != StateActive {
+		return
+	}
+
+	job := jobs[predecessor]
+	s.situation = replication.Situation{Backend: mbox.Server(s.Backend), Replica: mbox.Server(s.Replica), Lag: s.Lag, Sync: s.Sync,
+		Predecessor: predecessor, PredecessorPair: v.Pair(predecessor), Rejoining: job != nil && job.Kind == pairjob.KindReturn && !job.Finished}
+	r := replication.Judge(s.situation)
+	s.Redundancy, s.RedundancyReason = r.State, r.Reason
+}
+
+// judgeProtection adds whether acknowledged mail is on both servers. It follows judgeRedundancy, and barrier is from syncrep.Check.
+func (s *Status) judgeProtection(barrier error) {
+	const comparing = "its mailboxes are still being compared with the replica's"
+	s.syncFails = barrier != nil && !errors.Is(barrier, syncrep.ErrUntested)
+	switch {
+	case s.Redundancy == replication.RedundancyLost:
+		s.UnprotectedReason = s.RedundancyReason
+	case s.syncFails, barrier != nil && s.Protection == nil:
+		s.UnprotectedReason = barrier.Error()
+	case s.Protection == nil && (s.Redundancy != replication.RedundancyOK || !s.Lag.Complete):
+		s.UnprotectedReason = comparing
+	case s.Protection != nil && s.Protection.Delay != "":
+		s.UnprotectedReason = s.Protection.Delay
+	case s.Protection != nil && s.Protection.Status == "out":
+		s.UnprotectedReason = s.Protection.Cause
+	case s.Protection != nil && s.Protection.Status != "in":
+		s.UnprotectedReason = comparing
+	case s.Lag != nil && s.Lag.BackendError != "":
+		s.UnprotectedReason = "it does not respond"
+	case s.Lag != nil && s.Lag.Unchecked != "":
+		s.UnprotectedReason = s.Lag.Unchecked
+	default:
+		s.Protected = true
+	}
+	s.Deferring = s.syncFails && s.Sync == fsm.SyncRequire
+}
+
+// DescribeSync is the mode and the protection for people, or "" if replication is not synchronous. After a failure it is the
+// verdict on the acknowledged mail.
+func (s Status) DescribeSync() string {
+	switch verdict := s.Acknowledged; {
+	case verdict != nil && verdict.Safe && s.Missing > 0: // a finding names the mailboxes that users cannot reach
+		return ""
+	case verdict != nil && verdict.Dismissed:
+		return "the report of lost mail was dismissed"
+	case verdict != nil:
+		return verdict.Summary()
+	case s.Sync == fsm.SyncOff:
+		return ""
+	case s.Protected:
+		return fmt.Sprintf("protected (%s)", s.Sync)
+	case s.Deferring:
+		return fmt.Sprintf("deferring mail (%s)", s.Sync)
+	}
+	return fmt.Sprintf("not protected (%s)", s.Sync)
+}
