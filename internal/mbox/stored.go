@@ -1,6 +1,19 @@
 package mbox
 
-// Stored says where a backend has put mail that is about to be acknowledged.
+// ChangeKind is what a command has changed, if it has added no mail.
+type ChangeKind string
+
+const (
+	// ChangeMailbox is a change of flags, rights or metadata, an expunge, or the creation or removal of the name.
+	ChangeMailbox ChangeKind = "mailbox"
+	// ChangeQuota is a change of a quota root's limits.
+	ChangeQuota ChangeKind = "quota"
+	// ChangeUser is a change of the subscriptions, scripts or seen state of an inbox's owner. The inbox may be on another backend.
+	ChangeUser ChangeKind = "user"
+)
+
+// Stored says where a backend has put mail, or made another change, that is about to be acknowledged. A barrier waits for all
+// earlier changes of the named mailboxes' owners. If it names none, it waits for all of the backend's changes.
 type Stored struct {
 	Mailbox Name `json:"mailbox"`
 	// Subtree marks an upload, which may be in any mailbox below Mailbox too.
@@ -9,4 +22,9 @@ type Stored struct {
 	Delivered bool `json:"delivered,omitempty"`
 	// Session is Cyrus's session ID, if no other message has it.
 	Session string `json:"session,omitempty"`
+	// Change is empty for new mail.
+	Change ChangeKind `json:"change,omitempty"`
 }
+
+// IsChange is false for new mail.
+func (s Stored) IsChange() bool { return s.Change != "" }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"murder/cluster/peer/outcome"
@@ -23,6 +24,9 @@ func (s *Service) Barrier(ctx context.Context, backend mbox.Server, stored []mbo
 	s.mu.Lock()
 	last := s.historyOf(backend).barrierRelay
 	s.mu.Unlock()
+	if s.host.State().ClusterVersion() < fsm.Version8 { // release 0.6.0 would take a change for mail
+		stored = slices.DeleteFunc(slices.Clone(stored), mbox.Stored.IsChange)
+	}
 
 	ctx, cancel := context.WithTimeout(ctx, BarrierLimit)
 	defer cancel()

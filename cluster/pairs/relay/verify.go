@@ -57,7 +57,7 @@ func (s *suspicions) clear(handled suspicions) {
 func (s *Service) verify(ctx context.Context, backend mbox.Server, b *barriers, stored []mbox.Stored) (cause string, err error) {
 	b.mu.Lock()
 	suspected := suspicions{maps.Clone(b.suspected.refused), b.suspected.lost}
-	unseen := slices.DeleteFunc(stored, b.uploaded.has)
+	unseen := slices.DeleteFunc(slices.Clone(stored), func(s mbox.Stored) bool { return s.IsChange() || b.uploaded.has(s) })
 	b.mu.Unlock()
 
 	switch {
