@@ -41,8 +41,9 @@ type Node struct {
 	out   *bytes.Buffer
 	done  chan struct{} // closed when cmd has ended
 
-	moreImapd, moreCyrus string // see Extend
-	spoolStates          string // a directory; see MountSpool
+	moreImapd, moreCyrus string     // see Extend
+	spoolStates          string     // a directory; see MountSpool
+	watch                *syncWatch // nil without RunSyncWatch
 }
 
 // mupdate is the MUPDATE server that this node is told; empty for a master.
@@ -150,6 +151,7 @@ func (n *Node) launch() error {
 		"-p", n.dir+"/run/master.pid")
 	n.cmd.Stdout, n.cmd.Stderr = n.out, n.out
 	n.cmd.WaitDelay = time.Second
+	n.cmd.Env = append(os.Environ(), n.watchEnv()...)
 	n.place(n.cmd)
 	if err := n.cmd.Start(); err != nil {
 		return fmt.Errorf("starting %s: %w", n.Name, err)
@@ -182,7 +184,10 @@ func (n *Node) await() error {
 			ports = []int{MupdatePort, IMAPPort}
 		}
 	}
-	return n.AwaitPorts(ports...)
+	if err := n.AwaitPorts(ports...); err != nil {
+		return err
+	}
+	return n.awaitSyncWatch()
 }
 
 // AwaitPorts returns when the node greets on each of the ports. Cyrus accepts connections in order, so it has then
@@ -241,6 +246,10 @@ func (n *Node) Stop() error {
 	if !n.Running() {
 		return nil
 	}
+	if err := n.endSyncWatch(syscall.SIGTERM); err != nil { // its unit stops first
+		return err
+	}
+
 	// Cyrus: a signal may come just before a process begins to wait, and be missed.
 	for range stopTries {
 		if err := n.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -396,6 +405,10 @@ func (n *Node) tail(count int) string {
 	text := strings.Join(lines, "\n")
 	if !n.Running() && n.out != nil {
 		text += "\n" + n.out.String()
+	}
+	if n.watch != nil {
+		own := strings.Split(n.SyncWatchLog(), "\n")
+		text += "\nsync-watch:\n" + strings.Join(own[max(len(own)-count, 0):], "\n")
 	}
 	return text
 }

@@ -33,10 +33,23 @@ set +e
 // superviseScript is the first process of a node: SIGTERM reaches the server in order, a second one all its
 // processes, as systemd would have it, and when the server has gone, or this process is killed, the kernel ends
 // all that is left.
+//
+// With $SYNC_WATCH (see Node.RunSyncWatch) it also starts sync-watch, and again at each SIGUSR1. That process looks others up
+// by their IDs, so it needs the /proc of the node's PID namespace.
 const superviseScript = viewScript + `
+watch() {
+	MURDER_SYNC_WATCH_SOCKET=$SYNC_WATCH/socket setpriv --reuid=cyrus --regid=mail --init-groups --no-new-privs -- \
+		"$SYNC_WATCH/murderd" sync-watch --agent-user 0 $server >>"$SYNC_WATCH/log" 2>&1 &
+}
+if [ -n "$SYNC_WATCH" ]; then
+	mount -t proc proc /proc && mount --bind "$MURDERD" "$SYNC_WATCH/murderd" &&
+		mount --bind "$SYNC_CLIENT" "$SYNC_WATCH/sync_client" && mount --bind "$SYNC_WATCH/gate" "$SYNC_CLIENT" || exit
+fi
+
 "$@" &
 server=$!
 trap 'kill -TERM $server; trap "kill -TERM -1" TERM' TERM
+[ -z "$SYNC_WATCH" ] || { trap watch USR1; watch; }
 while kill -0 $server 2>/dev/null; do wait $server; status=$?; done
 exit $status
 `

@@ -23,7 +23,7 @@ import (
 // bystander is a user whom no script touches.
 const bystander = "zoe"
 
-// pair is a frontend and a backend that replicates synchronously, through a coordinator's relay.
+// pair is a frontend and a backend that replicates synchronously, through its agent and a coordinator's relay.
 type pair struct {
 	layout
 	t                *testing.T
@@ -102,12 +102,19 @@ func (p *pair) startServers(dav bool, deleteMode string) {
 	must(t, err)
 	t.Cleanup(rig.Close)
 	p.backend, p.replica = rig.Node("be1"), rig.Node("be2")
+	for _, n := range rig.Backends() {
+		must(t, n.RunSyncWatch(p.cluster, n.Name))
+		must(t, p.cluster.Join(t.Context(), n.Name, "agent", n.Host, fmt.Sprintf("[mupdate]\nlisten = []\n[replication]\nlisten = [%q]\n", n.Addr(2006))))
+		_, err := p.murderctl("node", "backends", n.Name, n.Server)
+		must(t, err)
+	}
 
 	printed, err := p.murderctl("backend", "replica", "set", p.backend.Server, "--on", p.replica.Server)
 	must(t, err)
 	files := regexp.MustCompile(`(?s)# imapd.conf\n(.*)# cyrus.conf\n(.*\}\n)`).FindStringSubmatch(printed)
-	must(t, p.backend.Extend(files[1], files[2]))
-	must(t, p.replica.Extend(files[1], files[2]))
+	for _, n := range rig.Backends() {
+		must(t, n.Extend(files[1]+"sync_host: "+n.Host+"\n", files[2])) // the hosts share 127.0.0.1
+	}
 	must(t, rig.StartAll())
 }
 
@@ -154,7 +161,7 @@ func (p *pair) saveEvidence(played script, failure error) {
 	must(p.t, os.MkdirAll(dir, 0o750))
 
 	files := map[string][]string{"failure": {failure.Error()}, "script": played, "responses": p.trace,
-		"backend": p.backend.Log(), "replica": p.replica.Log(), "cluster": {p.cluster.Logs(10_000)}}
+		"backend": p.backend.Log(), "replica": p.replica.Log(), "sync-watch": {p.backend.SyncWatchLog()}, "cluster": {p.cluster.Logs(10_000)}}
 	for name, lines := range files {
 		must(p.t, os.WriteFile(filepath.Join(dir, name+".txt"), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 	}

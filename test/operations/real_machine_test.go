@@ -21,6 +21,14 @@ type realMachine struct{ *cyrus.Node }
 // setConf waits until Cyrus has reloaded. Its master passes SIGHUP on to every process, and one that is waiting for the
 // MUPDATE server then fails its command.
 func (m realMachine) setConf(lines []string, up bool) {
+	if m.HasSyncWatch() { // which expects the master to run sync_client
+		daemon := ""
+		if strings.Contains(strings.Join(lines, "\n"), "sync_log: yes") {
+			daemon = "DAEMON {\n  syncclient cmd=\"sync_client -R -L\"\n}\n"
+		}
+		must(m.Extend("", daemon))
+	}
+
 	must(m.Configure(lines...))
 	if up {
 		reloads := func() int { return strings.Count(strings.Join(m.Log(), "\n"), "Services reconfigured") }
@@ -35,7 +43,14 @@ func (m realMachine) exec(limit time.Duration, program string, args ...string) e
 	return err
 }
 
-func (m realMachine) startSyncClient() (stop func()) { return m.Daemon("sync_client", "-R", "-L") }
+func (m realMachine) startSyncClient() (stop func()) {
+	if !m.HasSyncWatch() {
+		return m.Daemon("sync_client", "-R", "-L")
+	}
+
+	must(m.ResumeReplication())
+	return func() { must(m.StallReplication()) }
+}
 
 func (m realMachine) endLMTP(hung bool) {
 	old, err := m.Servers("lmtpd")
@@ -73,8 +88,10 @@ func (m realMachine) files() map[string][]string {
 }
 
 func (m realMachine) hasSyncLog() bool {
-	logs, err := filepath.Glob(m.Dir() + "/conf/sync/log*")
-	return err != nil || len(logs) > 0
+	return slices.ContainsFunc([]string{"log", "log-run"}, func(name string) bool {
+		info, err := os.Stat(m.Dir() + "/conf/sync/" + name)
+		return err == nil && info.Size() > 0
+	})
 }
 
 func (m realMachine) removeSyncLog() { must(os.RemoveAll(m.Dir() + "/conf/sync")) }

@@ -153,6 +153,7 @@ func (p *realPlatform) install(s *site, n *server) {
 	must(p.network.Add(n.Name, n.Host))
 	must(n.node().MountSpool())
 	if s.config.hasAgents() {
+		must(n.node().RunSyncWatch(p.cluster, n.Name))
 		must(p.cluster.Join(context.Background(), n.Name, "agent", n.Host, agentConfig))
 	}
 }
@@ -245,14 +246,19 @@ func (p *realPlatform) close() {
 	}
 }
 
-// usePrintedServices restarts a server with the printed lines of cyrus.conf. Steps can then no longer stop its sync_client.
+// usePrintedServices restarts a server with the printed lines of cyrus.conf. Without agents, steps can then no longer stop
+// its sync_client.
 func (s *site) usePrintedServices(n *server) {
 	_, cyrusConf, _ := strings.Cut(n.printed, "# cyrus.conf\n")
 	n.endSync()
 	must(n.node().Extend("", cyrusConf))
 	n.Kill()
 	must(n.Start())
-	n.stopSync = func() {}
+	if s.config.hasAgents() {
+		n.startSync()
+	} else {
+		n.stopSync = func() {}
+	}
 }
 
 // report fails a test that has no script to shrink.

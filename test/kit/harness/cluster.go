@@ -3,6 +3,7 @@ package harness
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -47,7 +48,8 @@ type Cluster struct {
 
 	bin     string
 	environ []string
-	bins    map[string]string // of nodes that run another program than bin
+	bins    map[string]string   // of nodes that run another program than bin
+	ownEnv  map[string][]string // by node
 	dev     *process
 	env     map[string]string
 	ids     []string            // c1, c2, c3, f1
@@ -89,7 +91,8 @@ func New(o Options) (_ *Cluster, err error) {
 			return nil, err
 		}
 	}
-	c := &Cluster{bin: bin, environ: o.Env, bins: map[string]string{}, nodes: map[string]*process{}, release: func() {}}
+	c := &Cluster{bin: bin, environ: o.Env, bins: map[string]string{}, ownEnv: map[string][]string{},
+		nodes: map[string]*process{}, release: func() {}}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf(safety.NotStarted+"%w\n%s", err, c.Logs(30))
@@ -151,12 +154,8 @@ func (c *Cluster) run(name string, args ...string) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	bin := c.bin
-	if b := c.bins[name]; b != "" {
-		bin = b
-	}
-	cmd := exec.Command(filepath.Join(bin, "murderd"), args...)
-	cmd.Env = append(os.Environ(), c.environ...)
+	cmd := exec.Command(c.Program(name), args...)
+	cmd.Env = slices.Concat(os.Environ(), c.environ, c.ownEnv[name])
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = ChildAttr()
 	// Linux can share the CPUs among sessions (sched(7), autogroup), and each Cyrus has its own. In the test's session, all
@@ -297,6 +296,14 @@ func (c *Cluster) awaitEnd(id string) error {
 
 // Use lets a node run the programs of another directory from its next start on.
 func (c *Cluster) Use(id, bin string) { c.bins[id] = bin }
+
+// Program returns the path of a node's murderd.
+func (c *Cluster) Program(id string) string {
+	return filepath.Join(cmp.Or(c.bins[id], c.bin), "murderd")
+}
+
+// Setenv sets an environment variable of one node, from its next start on.
+func (c *Cluster) Setenv(id, name, value string) { c.ownEnv[id] = append(c.ownEnv[id], name+"="+value) }
 
 // Ended waits until a node that was started again has ended by itself, and returns its exit code.
 func (c *Cluster) Ended(ctx context.Context, id string) (int, error) {
