@@ -287,7 +287,7 @@ func BenchmarkFlush(b *testing.B) {
 
 			ratios := map[string][]float64{}
 			for b.Loop() {
-				for _, load := range []syncLoad{{"1", 1, 0}, {"20", 20, 0}} {
+				for _, load := range []syncLoad{{"1", 1}, {"20", 20}} {
 					without, before := load.run(b, sites[0].relaySite)
 					with, after := load.run(b, sites[1].relaySite)
 					b.Logf("%s clients: %.0f and %.0f messages a second, %.1f and %.1f ms", load.name, without, with, before, after)

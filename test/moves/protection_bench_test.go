@@ -50,7 +50,7 @@ func (s *relaySite) awaitStatus(t testing.TB, wanted func(pairstatus.Status) boo
 }
 
 func compareRates(b *testing.B, site, peer *relaySite) {
-	for _, load := range []syncLoad{{"1", 1, 0}, {"20", 20, 0}} {
+	for _, load := range []syncLoad{{"1", 1}, {"20", 20}} {
 		b.Run(load.name, func(b *testing.B) {
 			var rates, ratios []float64
 			for b.Loop() {
