@@ -14,6 +14,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/backend"
+	"murder/internal/imapclient"
 	"murder/internal/listen"
 	"murder/internal/mbox"
 	"murder/internal/recent"
@@ -90,6 +91,8 @@ type Config struct {
 	Hostname string    // in the greeting and in Received; "" means the host's name
 	Resolver *Resolver // required
 	Backends Backends  // required
+	// IMAP is for searching mailboxes for a message that an MTA may be sending again; nil never searches.
+	IMAP imapclient.Backends
 	// Replication delays or refuses acknowledgements; nil never does.
 	Replication Replication
 	// Auth verifies MTAs; nil for trusted sources only.
@@ -118,9 +121,6 @@ type Config struct {
 	MaxMessage int64
 	// Fold breaks lines longer than 998 bytes.
 	Fold bool
-	// SyntheticMessageID adds a Message-ID made of the content where there is none, so that backends
-	// recognise a message that an MTA sends again.
-	SyntheticMessageID bool
 	// NoTrace leaves the Received field out.
 	NoTrace bool
 	// DeferUnknown answers unknown recipients with a temporary failure, for the time of a migration.

@@ -1,11 +1,8 @@
 package lmtp
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"os"
 	"strings"
@@ -23,6 +20,9 @@ type message struct {
 	refusal reply
 }
 
+// content reads the message without head, and with stuffed dots.
+func (m *message) content() io.Reader { return io.NewSectionReader(m.spool.reader(), 0, m.spool.size) }
+
 // receive reads DATA to its end whatever becomes of it, at the speed of the disk and never of a
 // backend. An error means that the client is gone: there is no message.
 func (ss *session) receive() (*message, error) {
@@ -30,10 +30,6 @@ func (ss *session) receive() (*message, error) {
 	limits := &ss.cfg.Limits
 	began := time.Now()
 	n := normaliser{maxLine: limits.Line, fold: ss.cfg.Fold}
-	var hash hash.Hash
-	if ss.cfg.SyntheticMessageID {
-		hash = sha256.New()
-	}
 	for done := false; !done; {
 		if ss.in.Buffered() == 0 {
 			if err := ss.moreOf(); err != nil {
@@ -41,22 +37,18 @@ func (ss *session) receive() (*message, error) {
 				return nil, err
 			}
 		}
-		done = ss.piece(m, &n, hash)
+		done = ss.piece(m, &n)
 	}
 	m.ids = ss.ids.finish()
 	m.head = ss.received()
-	if hash != nil && !n.messageID {
-		// The same whichever frontend the MTA tries: backends recognise by it what they have.
-		m.ids.message = hex.EncodeToString(hash.Sum(nil)[:16]) + "@content.invalid"
-		m.head = fmt.Appendf(m.head, "Message-ID: <%s>\r\n", m.ids.message)
-	}
+	m.identify()
 	m.size = n.size + int64(len(m.head))
 	ss.swift = !ss.tx.late && time.Since(began) < min(swiftMessage, limits.Ahead)
 	return m, nil
 }
 
-// piece adds what has been read to the message, and reports whether it is complete. hash may be nil.
-func (ss *session) piece(m *message, n *normaliser, hash hash.Hash) (done bool) {
+// piece adds what has been read to the message, and reports whether it is complete.
+func (ss *session) piece(m *message, n *normaliser) (done bool) {
 	buf := pieces.Get().(*[pieceSize]byte)
 	defer pieces.Put(buf)
 	src, _ := ss.in.Peek(ss.in.Buffered())
@@ -68,9 +60,6 @@ func (ss *session) piece(m *message, n *normaliser, hash hash.Hash) (done bool) 
 	}
 	if m.refusal.code != 0 {
 		return done
-	}
-	if hash != nil {
-		hash.Write(out)
 	}
 	if _, err := m.spool.Write(out); err != nil {
 		ss.log.Error("cannot spool a message", "err", err)
@@ -158,7 +147,7 @@ func (m *message) sendTo(c *client, stall time.Duration) (whole bool, err error)
 	defer pieces.Put(buf)
 	content := io.MultiReader(
 		strings.NewReader(string(m.head)),
-		io.NewSectionReader(m.spool.reader(), 0, m.spool.size),
+		m.content(),
 		strings.NewReader(".\r\n"),
 	)
 	for {

@@ -32,9 +32,10 @@ type delivery struct {
 
 // group is the recipients on one backend.
 type group struct {
-	server mbox.Server
-	rcpts  []*recipient
-	hold   *hold // where they have been accepted already, if not nil
+	server   mbox.Server
+	rcpts    []*recipient
+	hold     *hold // where they have been accepted already, if not nil
+	searched bool  // for earlier copies of the message
 }
 
 // settle keeps the final word on a recipient. Whoever settles calls tell before it waits for something else.
@@ -153,13 +154,19 @@ func (d *delivery) deliver(g *group) {
 // send is deliver for a group that has been admitted.
 func (d *delivery) send(p *pool, g *group) {
 	fresh, retried := false, false
-	for {
+	for len(g.rcpts) > 0 {
 		f := d.attempt(p, g, fresh)
 		g.hold = nil
 		if f == nil {
 			break
 		}
 		g.rcpts = slices.DeleteFunc(slices.Clone(g.rcpts), func(rc *recipient) bool { return rc.settled })
+		if errors.Is(f, errRepeats) {
+			continue
+		}
+		if !errors.Is(f, errBusy) {
+			p.repeats.noteFailure(time.Now())
+		}
 		if (f.retry || f.stale) && d.cfg.Resolver.offLimits(g.server) {
 			d.late(g.rcpts, mbox.UserID(d.tx.poster))
 			return
@@ -200,7 +207,10 @@ func (d *delivery) settleAll(rcpts []*recipient, rep reply) {
 	}
 }
 
-var errSwitching = errors.New("the backend is being switched over")
+var (
+	errSwitching = errors.New("the backend is being switched over")
+	errRepeats   = errors.New("some recipients already have the message")
+)
 
 // attempt delivers over one connection. It returns nil if all recipients are settled, or will be.
 func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
@@ -223,7 +233,7 @@ func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
 	}
 
 	f := t.runAndRelease(p, g)
-	t.awaitReplica(g.server, &p.admission)
+	t.awaitReplica(g.server, p)
 	return f
 }
 
@@ -243,7 +253,7 @@ func (t *transfer) runAndRelease(p *pool, g *group) *failure {
 	}
 	stop := context.AfterFunc(d.ctx, func() { c.conn.Close() })
 	defer stop()
-	f := t.run(g)
+	f := t.run(p, g)
 	usable = stop() && f == nil && !t.spent
 	return f
 }
@@ -291,7 +301,7 @@ type transfer struct {
 
 // run sends the envelope, unless the backend has it already, and the message. The recipients that it
 // settles stay settled whatever it returns.
-func (t *transfer) run(g *group) *failure {
+func (t *transfer) run(p *pool, g *group) *failure {
 	// Room for the fields that the backend adds itself. One that finds a message too big at the end
 	// gives one answer for all recipients.
 	const added = 1024
@@ -330,6 +340,13 @@ func (t *transfer) run(g *group) *failure {
 		t.settleAll(accepted, data.passedOn())
 		return nil
 	}
+	if !g.searched {
+		g.searched = t.settleRepeats(&p.repeats, accepted)
+		if g.searched { // only closing the connection withdraws a recipient
+			return &failure{err: errRepeats}
+		}
+	}
+
 	whole, err := t.msg.sendTo(t.c, t.cfg.Limits.Stall)
 	if err != nil && !whole {
 		return lost("sending the message", err)
@@ -481,11 +498,7 @@ func (t *transfer) judge(rc *recipient, rep reply) {
 		t.work.Go(func() { t.absent(&away, server) })
 		return
 	}
-	if rep.is2xx() && (t.synchronous || t.cfg.Replication.Synchronous(t.c.server)) {
-		t.holdForReplica(rc, rep)
-		return
-	}
-	t.settle(rc, rep.passedOn())
+	t.conclude(rc, rep)
 }
 
 // replies reads one reply for each recipient. From here on nothing is tried again.

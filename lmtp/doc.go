@@ -4,7 +4,7 @@
 // Nothing is queued here. A recipient is answered 250 only after its own backend has answered 2xx for
 // it; whatever is not certain becomes a temporary failure, never a permanent one, and a recipient
 // whose outcome is known keeps it whatever happens to the others. With synchronous replication, 250 also
-// waits for the backend's replica (replication.go).
+// waits for the backend's replica (replication.go). A message that the MTA sends again is stored once (repeat.go).
 //
 // Toward the MTA: RFC 2033, RFC 5321 grammar, PIPELINING (RFC 2920), ENHANCEDSTATUSCODES (RFC 2034),
 // 8BITMIME (RFC 6152), SIZE (RFC 1870), STARTTLS (RFC 3207), AUTH (RFC 4954), and Cyrus's IGNOREQUOTA.

@@ -3,6 +3,7 @@ package lmtp
 import (
 	"bytes"
 	"hash/crc32"
+	"net/mail"
 	"strings"
 
 	"murder/internal/recent"
@@ -15,11 +16,16 @@ const (
 	maxField   = 2048 // bytes of a header field that are examined
 )
 
-// messageIDs identify a message in the trace and the log.
+// messageIDs identify a message in the trace and the log, and when it is sent again.
 type messageIDs struct {
 	message string
 	queues  string // see recent.Delivery
 	date    uint32 // likewise
+
+	hasMessageID bool // perhaps an empty one
+	// These are from the topmost Received field, if that has a queue ID and a time.
+	queued    int64  // in Unix seconds
+	recipient string // Postfix and Exim name one only if there is no other
 }
 
 // queue returns the ID that the last MTA has given the message.
@@ -75,33 +81,37 @@ func (s *idScanner) endField() {
 
 	switch {
 	case bytes.EqualFold(name, []byte("Message-ID")):
-		s.ids.message = recent.CleanMessageID(string(value))
+		s.ids.message, s.ids.hasMessageID = recent.CleanMessageID(string(value)), true
 	case bytes.EqualFold(name, []byte("Date")):
 		s.ids.date = max(crc32.ChecksumIEEE(bytes.TrimSpace(value)), 1)
 	case bytes.EqualFold(name, []byte("Received")):
-		separator := " "
-		if s.hops == 0 {
-			separator = ""
-		}
-		s.ids.queues += separator + string(queueID(value))
 		s.hops++
+		if s.hops > 1 {
+			s.ids.queues += " " + clause(value, "id", maxQueueID)
+			return
+		}
+		s.ids.queues = clause(value, "id", maxQueueID)
+		at, err := mail.ParseDate(string(bytes.TrimSpace(value[bytes.LastIndexByte(value, ';')+1:])))
+		if err == nil && s.ids.queues != "" {
+			s.ids.queued, s.ids.recipient = at.Unix(), clause(value, "for", maxField)
+		}
 	}
 }
 
-// queueID returns the id clause of a Received field (RFC 5321 section 4.4). Postfix, Exim and Sendmail put their queue ID there.
-func queueID(received []byte) []byte {
+// clause returns the start of a value in a Received field (RFC 5321 section 4.4). Postfix, Exim and Sendmail put their queue ID in "id".
+func clause(received []byte, name string, limit int) string {
 	word, rest := nextWord(received)
 	for len(word) > 0 {
 		switch {
-		case bytes.EqualFold(word, []byte("id")):
+		case bytes.EqualFold(word, []byte(name)):
 			word, _ = nextWord(rest)
-			return bytes.Trim(word[:min(len(word), maxQueueID)], "<>")
+			return string(bytes.Trim(word[:min(len(word), limit)], "<>"))
 		case bytes.EqualFold(word, []byte("from")), bytes.EqualFold(word, []byte("by")):
 			_, rest = nextWord(rest) // a host can be named "id"
 		}
 		word, rest = nextWord(rest)
 	}
-	return nil
+	return ""
 }
 
 // nextWord skips spaces and comments. The word is empty at the semicolon before the date.

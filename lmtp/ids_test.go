@@ -37,7 +37,7 @@ func TestIDsAreFoundInPiecesOfAnySize(t *testing.T) {
 				s.feed(rest[:n])
 				rest = rest[n:]
 			}
-			if got := s.finish(); got != (messageIDs{message: c.message, queues: c.queues}) {
+			if got := s.finish(); got.message != c.message || got.queues != c.queues || got.date != 0 {
 				t.Errorf("%.80q in pieces up to %d: got %+v", c.header, most, got)
 			}
 		}

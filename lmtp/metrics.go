@@ -14,6 +14,7 @@ type metrics struct {
 	recipients *prometheus.CounterVec
 	deliveries *prometheus.HistogramVec
 	uncertain  prometheus.Counter
+	searches   *prometheus.CounterVec
 	alerts     *prometheus.CounterVec
 	spool      *prometheus.GaugeVec
 }
@@ -39,6 +40,10 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "murder_lmtp_uncertain_total",
 			Help: "Recipients whose backend was lost after the final dot, or whose replica did not confirm the message: the MTA will send the message again.",
 		})),
+		searches: obs.Register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "murder_lmtp_duplicate_searches_total",
+			Help: "Searches for an earlier copy of a message, by result (found, absent, failed, skipped). Only found prevents the delivery.",
+		}, []string{"result"})),
 		alerts: obs.Register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_alerts_total",
 			Help: "Delivery problems that need an operator, by kind (loop, not_at_backend, identity, panic).",

@@ -33,11 +33,10 @@ type normaliser struct {
 	head    [12]byte // start of the current header line, without a stuffed dot
 	headLen int
 
-	size      int64 // octets of the message, without stuffed dots
-	nul       bool
-	long      bool // a line exceeds maxLine
-	received  int  // Received fields
-	messageID bool // there is a Message-ID field
+	size     int64 // octets of the message, without stuffed dots
+	nul      bool
+	long     bool // a line exceeds maxLine
+	received int  // Received fields
 }
 
 type inputState uint8
@@ -161,8 +160,6 @@ func (n *normaliser) endLine(dst []byte) []byte {
 			n.body = true
 		case strings.HasPrefix(field, "received:"):
 			n.received++
-		case strings.HasPrefix(field, "message-id:"):
-			n.messageID = true
 		}
 		n.headLen = 0
 	}

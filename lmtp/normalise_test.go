@@ -108,7 +108,7 @@ func TestNormaliseNotes(t *testing.T) {
 	n := normaliser{maxLine: 100}
 	in := "Received: a\r\nRECEIVED: b\r\n continued\r\nmessage-id: <x>\r\n\r\nReceived: no field\r\n.dot\r\n.\r\n"
 	out, _, _ := normalise([]byte(in), &n, whole)
-	if n.received != 2 || !n.messageID || n.nul || n.long {
+	if n.received != 2 || n.nul || n.long {
 		t.Errorf("got %+v", n)
 	}
 	if want := int64(len(out)); n.size != want {

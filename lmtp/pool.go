@@ -73,6 +73,7 @@ type pool struct {
 
 	progress  progress
 	admission admission
+	repeats   repeats
 
 	mu      sync.Mutex
 	closed  bool

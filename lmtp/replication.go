@@ -3,6 +3,7 @@ package lmtp
 import (
 	"context"
 	"log/slog"
+	"time"
 
 	"murder/internal/mbox"
 )
@@ -39,8 +40,13 @@ func (s *Server) admits(log *slog.Logger, server mbox.Server) bool {
 	return err == nil
 }
 
-// holdForReplica takes a success, on which awaitReplica has the last word.
-func (t *transfer) holdForReplica(rc *recipient, rep reply) {
+// conclude settles a recipient. On a success at a synchronous backend, awaitReplica has the last word.
+func (t *transfer) conclude(rc *recipient, rep reply) {
+	if !rep.is2xx() || !t.synchronous && !t.cfg.Replication.Synchronous(t.c.server) {
+		t.settle(rc, rep.passedOn())
+		return
+	}
+
 	place := mbox.Stored{Mailbox: rc.route.Name, Delivered: true}
 	if t.c.ownID {
 		_, place.Session = rep.textAndSession()
@@ -51,17 +57,18 @@ func (t *transfer) holdForReplica(rc *recipient, rep reply) {
 
 // awaitReplica settles the recipients for whom a synchronous backend has stored the message. After a failure only the MTA
 // sends it again: a second attempt here would store another copy.
-func (t *transfer) awaitReplica(server mbox.Server, a *admission) {
+func (t *transfer) awaitReplica(server mbox.Server, p *pool) {
 	d, stored := t.delivery, t.stored
 	if len(stored) == 0 {
 		return
 	}
 	d.tell()
 
-	endWait := a.beginWait()
+	endWait := p.admission.beginWait()
 	unprotected, err := d.cfg.Replication.Confirm(d.ctx, server, t.places)
 	endWait(err == nil && !unprotected)
 	if err != nil {
+		p.repeats.noteFailure(time.Now())
 		d.srv.metrics.uncertain.Add(float64(len(stored)))
 		d.log.Warn("message stored, but not confirmed on the replica; the MTA will send it again",
 			"backend", string(server), "rcpts", len(stored), "err", err)

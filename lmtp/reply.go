@@ -25,6 +25,7 @@ var (
 	replyOK            = answer(250, "2.0.0 Ok")
 	replySender        = answer(250, "2.1.0 Ok")
 	replyRecipient     = answer(250, "2.1.5 Ok")
+	replyRepeat        = answer(250, "2.1.5 Already delivered")
 	replyData          = answer(354, "End data with <CR><LF>.<CR><LF>")
 	replyBye           = answer(221, "2.0.0 Bye")
 	replyVrfy          = answer(252, "2.3.3 Try sending mail")

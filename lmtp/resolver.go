@@ -51,6 +51,7 @@ type Route struct {
 	// Switching means the same for a failover. Only ResolveForQueue sets it.
 	Switching bool
 	acl       mbox.ACL // if ByGroup
+	changed   uint64   // the index of the record
 	fenced    bool     // the status is Unsure because of a failover
 }
 
@@ -272,7 +273,7 @@ func groupsDecide(acl mbox.ACL, mayPost bool) bool {
 
 func (r *Resolver) settle(route *Route, found locate.Result) {
 	route.Server, route.State, route.Held = found.Server(), found.Entry.State, found.Held
-	route.fenced = found.Status == locate.Fenced
+	route.changed, route.fenced = found.Entry.Index, found.Status == locate.Fenced
 	switch {
 	case found.Status == locate.Creating, found.Status == locate.Moving:
 		route.Status = Moving

@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -339,26 +338,6 @@ func TestContentArrives(t *testing.T) {
 		if got := mails[len(mails)-1].data; got != c.want {
 			t.Errorf("%sgot %q, want %q", safety.If(!t.Failed()), got, c.want)
 		}
-	}
-}
-
-// A message without a Message-ID gets the same one at every frontend and every time.
-func TestSyntheticMessageID(t *testing.T) {
-	bare := "Subject: x\r\n\r\nhi\r\n"
-	var stored []string
-	for _, name := range []string{"fe1", "fe2"} {
-		h, be1, _ := two(t, func(c *hostConfig) { c.Hostname, c.NoTrace, c.SyntheticMessageID = name, true, true })
-		m := h.session(t)
-		for _, text := range []string{bare, bare, testMessage} {
-			outcome(t, m.deliver(text, "alice"), "250")
-		}
-		mails := be1.delivered()
-		if stored = append(stored, mails[0].data, mails[1].data); mails[2].data != testMessage {
-			t.Errorf("got %+v", mails)
-		}
-	}
-	if all := slices.Compact(stored); len(all) != 1 || !strings.HasPrefix(all[0], "Message-ID: <") || !strings.HasSuffix(all[0], bare) {
-		t.Errorf("got %q", all)
 	}
 }
 

@@ -358,7 +358,7 @@ type LMTP struct {
 	MaxSpool        int64    `toml:"max_spool" doc:"Maximum total size of the messages in spool_dir, in bytes. Beyond it, mail is deferred."`
 	SpoolDir        string   `toml:"spool_dir" doc:"Directory for messages too large for memory. Default: the system's for temporary files."`
 	Trace           bool     `toml:"trace" doc:"Add a Received field."`
-	SyntheticID     bool     `toml:"synthetic_message_id" doc:"Add a Message-ID derived from the content to messages that have none, so that backends detect duplicates when an MTA retries. Set it the same on every frontend."`
+	SyntheticID     bool     `toml:"synthetic_message_id" doc:"Obsolete, and ignored: frontends always [recognize a repeated delivery](duplicates.md)."`
 	IdleTimeout     Duration `toml:"idle_timeout" doc:"Idle timeout between an MTA's commands."`
 	DataTimeout     Duration `toml:"data_timeout" doc:"Idle timeout while an MTA sends a message."`
 	HandlingTimeout Duration `toml:"handling_timeout" doc:"Time limit from the end of a message to its last reply. Keep it below the MTA's timeout, which is 10m in Postfix (lmtp_data_done_timeout) and Exim (final_timeout), or the MTA sends the message again."`

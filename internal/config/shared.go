@@ -23,7 +23,6 @@ var sharedRules = []sharedRule{
 	{on: (*Config).Serves, keys: []string{"namespace"}},
 	{on: resolvesAddresses, addressing: true, keys: []string{"lmtp.postuser", "lmtp.downcase_rcpt"}},
 	{on: resolvesAddresses, keys: []string{"lmtp.catchall", "lmtp.unknown_user_backend", "lmtp.fuzzy_mailbox_match", "lmtp.defer_unknown"}},
-	{on: serves("lmtp"), keys: []string{"lmtp.synthetic_message_id"}},
 	{on: serves("socketmap"), keys: []string{"socketmap.domains"}},
 	{on: serves("nntp"), keys: []string{"nntp.newsprefix"}},
 	{on: serves("imap"), advisory: true, keys: []string{"imap.autocreate", "imap.placement", "imap.placement_full_at", "imap.place_on"}},

@@ -35,7 +35,7 @@ type fingerprint [sha256.Size]byte
 
 // fingerprintOf reads a whole file. delivered is false if it did not arrive by LMTP.
 //
-// Cyrus adds a Message-ID or Date to a message that has none, so its copies differ. Its own duplicate suppression misses them too.
+// A frontend adds the same Message-ID and Date in each attempt, if they are missing. Those that Cyrus adds differ.
 func fingerprintOf(file io.Reader) (sum fingerprint, delivered bool, err error) {
 	head, err := io.ReadAll(io.LimitReader(file, maxTrace))
 	if err != nil {

@@ -65,9 +65,9 @@ func BenchmarkLMTPTrace(b *testing.B) {
 
 // compareDeliveries reports the rate through f1, divided by that through f3.
 func compareDeliveries(b *testing.B, w *world, unit string) {
-	const received = "Received: from a (a [192.0.2.1])\r\n\tby mx (Postfix) with ESMTP id 4F2A1C0E7B; Mon, 23 Nov 2026 10:00:00 +0000\r\n"
+	const received = "Received: from a (a [192.0.2.1])\r\n\tby mx (Postfix) with ESMTP id 4F2A1C0E7B; "
 	op := operation[*lmtpline.Conn]{conns: 8, open: lmtpline.Dial, do: func(conn *lmtpline.Conn, _ target) error {
-		return deliver(received+message(), "u1")(conn, 0)
+		return deliver(received+time.Now().Format(time.RFC1123Z)+"\r\n"+message(), "u1")(conn, 0)
 	}}
 	span := time.Duration(number("MURDER_BENCH_MS", 500)) * time.Millisecond
 

@@ -56,11 +56,11 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 		return nil, err
 	}
 	srv, err := lmtp.New(lmtp.Config{
-		Hostname: hostname(c.Hostname), Resolver: f.resolver, Backends: d.backends, Replication: &d.syncrep, Auth: f.auth,
+		Hostname: hostname(c.Hostname), Resolver: f.resolver, Backends: d.backends, IMAP: d.backends, Replication: &d.syncrep, Auth: f.auth,
 		Admins:          func() []string { return d.sameNames(d.current().LMTP.Admins) },
 		TrustedNetworks: trusted, Proxies: proxies, Accounts: d.accounts, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
-		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID, Recent: &d.userStatus.Recent,
+		NoTrace: !c.Trace, Recent: &d.userStatus.Recent,
 		OnlyBackend: d.isOnlyBackend,
 		Limits: lmtp.Limits{
 			Connections: c.MaxConnections, PerSource: c.MaxPerAddress, BackendConns: c.MaxBackend, Recipients: c.MaxRecipients, Spool: c.MaxSpool,

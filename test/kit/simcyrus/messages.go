@@ -85,7 +85,8 @@ func (s *session) reportChanges() {
 
 func (s *session) byUID(words value) error {
 	words.items = words.items[1:]
-	run := map[string]func(value) error{"FETCH": s.fetch, "STORE": s.storeFlags, "COPY": s.copyMessages, "EXPUNGE": s.expunge}[words.at(0).upper()]
+	run := map[string]func(value) error{"FETCH": s.fetch, "STORE": s.storeFlags, "COPY": s.copyMessages, "EXPUNGE": s.expunge,
+		"SEARCH": s.search}[words.at(0).upper()]
 	switch {
 	case run == nil:
 		return s.notModelled(s.line)
@@ -134,6 +135,12 @@ func (s *session) fetch(words value) error {
 		})
 		return nil
 	}
+	if words.at(2).text == "BODY.PEEK[]" {
+		s.eachMessage(m, words.at(1).text, func(number int, r *record) {
+			s.out.send(fmt.Sprintf("* %d FETCH (UID %d BODY[] %s)", number, r.uid, s.out.quote(m.files[r.uid])))
+		})
+		return nil
+	}
 	if words.at(2).text != "BODY.PEEK"+subject {
 		return s.notModelled(s.line)
 	}
@@ -142,6 +149,26 @@ func (s *session) fetch(words value) error {
 		field := s.out.quote(headerField(m.files[r.uid], "Subject") + "\r\n")
 		s.out.send(fmt.Sprintf("* %d FETCH (UID %d BODY%s %s)", number, r.uid, subject, field))
 	})
+	return nil
+}
+
+// search knows only SINCE DATE HEADER NAME TEXT. Every message is new enough.
+func (s *session) search(words value) error {
+	m, err := s.reopen(false)
+	if err != nil {
+		return err
+	}
+	if len(words.items) != 6 || words.at(1).upper() != "SINCE" || words.at(3).upper() != "HEADER" {
+		return s.notModelled(s.line)
+	}
+
+	found := []string{"* SEARCH"}
+	s.eachMessage(m, "1:*", func(_ int, r *record) {
+		if strings.Contains(headerField(m.files[r.uid], words.at(4).text), words.at(5).text) {
+			found = append(found, fmt.Sprint(r.uid))
+		}
+	})
+	s.out.send(strings.Join(found, " "))
 	return nil
 }
 
