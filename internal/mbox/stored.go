@@ -26,5 +26,8 @@ type Stored struct {
 	Change ChangeKind `json:"change,omitempty"`
 }
 
+// Anywhere stands for a change whose mailboxes are not known, or that belongs to the whole server.
+var Anywhere = Stored{Change: ChangeMailbox}
+
 // IsChange is false for new mail.
 func (s Stored) IsChange() bool { return s.Change != "" }

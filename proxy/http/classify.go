@@ -9,29 +9,42 @@ import (
 	"strings"
 )
 
-// This file decides which requests store content. As in IMAP, deletions, flags and settings do not count. A doubtful request does.
+// This file decides what a request may change. In doubt it assumes the most.
+
+// effect is what a request may do, in ascending order.
+type effect uint8
+
+const (
+	reads   effect = iota
+	changes        // deletions, flags and settings, which work without a replica
+	stores         // content, which is treated as new mail
+)
 
 // maxInspected is how much of a JMAP request is parsed. A longer one counts as an upload.
 const maxInspected = 256 << 10
 
-// jmapReads are the methods, of any data type, that store nothing.
+// jmapReads are the methods, of any data type, that change nothing.
 var jmapReads = []string{"get", "changes", "query", "queryChanges", "echo", "parse", "lookup", "validate", "getAvailability"}
 
-// mayStore judges a request by its head.
-func mayStore(r *http.Request) bool {
+// effectOf judges a request by its head.
+func effectOf(r *http.Request) effect {
 	method := r.Method
 	if method == http.MethodPost { // Cyrus: check_method in imap/httpd.c
 		method = cmp.Or(r.Header.Get("X-Http-Method-Override"), method)
 	}
 
 	switch method {
+	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, "PROPFIND", "REPORT", "SEARCH":
+		return reads
 	case http.MethodPut, http.MethodPatch, "COPY", "MOVE":
-		return true
+		return stores
 	case http.MethodPost:
-		freeBusy, _ := path.Match("/dav/calendars/user/*/Outbox", path.Clean(r.URL.Path)) // RFC 6638 section 5
-		return !freeBusy
+		if freeBusy, _ := path.Match("/dav/calendars/user/*/Outbox", path.Clean(r.URL.Path)); freeBusy { // RFC 6638 section 5
+			return reads
+		}
+		return stores
 	}
-	return false
+	return changes
 }
 
 // isJMAPCall reports whether a path is JMAP's API endpoint, which takes reads by POST too.
@@ -40,28 +53,38 @@ func isJMAPCall(path string) bool { return path == "/jmap" || path == "/jmap/" }
 // jmapObject is used in place of structs, whose fields would match in any case.
 type jmapObject map[string]json.RawMessage
 
-// jmapStores judges the body of a JMAP request (RFC 8620 section 3.3).
-func jmapStores(body []byte) bool {
+// jmapEffect judges the body of a JMAP request (RFC 8620 section 3.3). own means that it changes only the user's own messages.
+func jmapEffect(body []byte, user string) (most effect, own bool) {
 	var request jmapObject
 	var calls [][2]json.RawMessage
 	if json.Unmarshal(body, &request) != nil || json.Unmarshal(request["methodCalls"], &calls) != nil {
-		return true
+		return stores, false
 	}
-	return slices.ContainsFunc(calls, callStores)
+
+	own = true
+	for _, call := range calls {
+		e, ownCall := callEffect(call, user)
+		most, own = max(most, e), own && ownCall
+	}
+	return most, own
 }
 
-func callStores(call [2]json.RawMessage) bool {
+func callEffect(call [2]json.RawMessage, user string) (_ effect, own bool) {
 	var name string
 	var args jmapObject
 	if json.Unmarshal(call[0], &name) != nil || json.Unmarshal(call[1], &args) != nil {
-		return true
+		return stores, false
 	}
 
-	if name == "Email/set" {
-		return emailSetStores(args)
-	}
 	_, method, _ := strings.Cut(name, "/")
-	return !slices.Contains(jmapReads, method)
+	own = (name == "Email/set" || name == "Email/import") && string(args["accountId"]) == `"`+user+`"`
+	switch {
+	case slices.Contains(jmapReads, method):
+		return reads, true
+	case name == "Email/set" && !emailSetStores(args):
+		return changes, own
+	}
+	return stores, own
 }
 
 // emailSetStores is false for a call that only changes keywords or destroys messages, as while a user reads mail.

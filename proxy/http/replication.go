@@ -13,7 +13,7 @@ import (
 	"murder/proxy/login"
 )
 
-// An upload to a synchronous pair is acknowledged only when the replica has it.
+// A change on a synchronous pair is acknowledged only when the replica has it.
 //
 // Cyrus logs each stored resource before it reports it (append_commit in imap/append.c; 3.2 to 3.12). But a bulk import sends its
 // status first (dav_post_import in imap/http_dav.c), so the barrier must follow the end of the response.
@@ -21,11 +21,11 @@ import (
 // maxHeld is how much of a response waits in memory. Of a longer one only the last byte waits.
 const maxHeld = 1 << 20
 
-// admitUpload notes whether a request stores content, and fails if that is not allowed now.
+// admitUpload notes what a request may change, and fails if it stores content while that is not allowed.
 func (s *Server) admitUpload(r *http.Request, to *route) (err error) {
 	// Also without synchronous replication, which may be turned on during the request.
-	to.stores = mayStore(r)
-	if !to.stores || !s.cfg.Uploads.Synchronous(to.server) {
+	to.effect = effectOf(r)
+	if to.effect != stores || !s.cfg.Uploads.Synchronous(to.server) {
 		return nil
 	}
 
@@ -34,7 +34,7 @@ func (s *Server) admitUpload(r *http.Request, to *route) (err error) {
 		if body, r.Body, err = readAhead(r.Body, maxInspected); err != nil {
 			return err
 		}
-		if to.stores = jmapStores(body); !to.stores {
+		if to.effect, to.own = jmapEffect(body, to.user); to.effect != stores {
 			return nil
 		}
 	}
@@ -50,13 +50,20 @@ func (s *Server) awaitReplica(res *http.Response, to *route) (err error) {
 		res.Body = webSocket{conn, ctx, s.cfg.Uploads, upload}
 		return nil
 	}
-	if !to.stores || res.StatusCode/100 != 2 || !s.cfg.Uploads.Synchronous(to.server) {
+	if to.effect == reads || res.StatusCode/100 != 2 || !s.cfg.Uploads.Synchronous(to.server) {
 		return nil
 	}
 
-	upload.Trees = s.cfg.Namespace.NonMailRoots(to.inbox)
-	if isJMAPCall(path) {
-		upload.Trees = []mbox.Name{to.inbox}
+	// A request can change a shared collection, and scheduling changes the attendees' calendars (RFC 6638 section 3.2).
+	upload.Changes = []mbox.Stored{mbox.Anywhere}
+	if to.own {
+		upload.Changes[0].Mailbox = to.inbox
+	}
+	if to.effect == stores {
+		upload.Trees = s.cfg.Namespace.NonMailRoots(to.inbox)
+		if isJMAPCall(path) {
+			upload.Trees = []mbox.Name{to.inbox}
+		}
 	}
 	confirm := sync.OnceValue(func() error { return s.cfg.Uploads.Confirm(ctx, upload) })
 

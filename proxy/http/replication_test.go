@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
+	"murder/internal/mbox"
 	"murder/proxy/login"
 	"murder/proxy/login/logintest"
 )
@@ -16,28 +18,30 @@ func newSyncSite(t *testing.T, handler http.HandlerFunc) (*site, *logintest.Repl
 	return newSite(t, handler, func(c *login.Config) { c.Uploads.Replication = replica }), replica
 }
 
-func TestOnlyUploadsNeedTheReplica(t *testing.T) {
+func TestChangesWaitAndUploadsNeedTheReplica(t *testing.T) {
 	s, replica := newSyncSite(t, echo)
 	jmap := func(call string) string { return `{"methodCalls": [["Email/query", {}, "0"], [` + call + `, "1"]]}` }
 	for _, tc := range []struct {
 		request, body string
-		stores        bool
+		effect        effect
 	}{
-		{"PUT /dav/a.ics", "x", true},
-		{"MOVE /dav/a.ics", "", true},
-		{"POST /dav/calendars/user/alice/Default/", "events", true},
-		{"POST /dav/calendars/user/alice/Outbox/", "free/busy", false},
-		{"REPORT /dav/", "query", false},
-		{"DELETE /dav/a.ics", "", false},
-		{"POST /jmap/upload/alice/", jmap(`"Email/get", {}`), true},
-		{"POST /jmap/", jmap(`"Email/get", {}`), false},
-		{"POST /jmap/", jmap(`"Email/import", {}`), true},
-		{"POST /jmap/", jmap(`"Email/set", {"create": null, "update": {"a": {"keywords/$seen": true}}, "destroy": ["b"]}`), false},
-		{"POST /jmap/", jmap(`"Email/set", {"update": {"a": {"mailboxIds/b": true}}}`), true},
-		{"POST /jmap/", jmap(`"Email/set", {"create": {"a": {}}}`), true},
-		{"POST /jmap/", jmap(`"Email/set", {"#update": {"resultOf": "0"}}`), true},
-		{"POST /jmap/", jmap(`"Email/get", {}` + strings.Repeat(" ", maxInspected)), true},
-		{"POST /jmap/", "compressed", true},
+		{"PUT /dav/a.ics", "x", stores},
+		{"MOVE /dav/a.ics", "", stores},
+		{"POST /dav/calendars/user/alice/Default/", "events", stores},
+		{"POST /dav/calendars/user/alice/Outbox/", "free/busy", reads},
+		{"REPORT /dav/", "query", reads},
+		{"DELETE /dav/a.ics", "", changes},
+		{"MKCALENDAR /dav/a/", "", changes},
+		{"PROPPATCH /dav/a/", "", changes},
+		{"POST /jmap/upload/alice/", jmap(`"Email/get", {}`), stores},
+		{"POST /jmap/", jmap(`"Email/get", {}`), reads},
+		{"POST /jmap/", jmap(`"Email/import", {}`), stores},
+		{"POST /jmap/", jmap(`"Email/set", {"create": null, "update": {"a": {"keywords/$seen": true}}, "destroy": ["b"]}`), changes},
+		{"POST /jmap/", jmap(`"Email/set", {"update": {"a": {"mailboxIds/b": true}}}`), stores},
+		{"POST /jmap/", jmap(`"Email/set", {"create": {"a": {}}}`), stores},
+		{"POST /jmap/", jmap(`"Email/set", {"#update": {"resultOf": "0"}}`), stores},
+		{"POST /jmap/", jmap(`"Email/get", {}` + strings.Repeat(" ", maxInspected)), stores},
+		{"POST /jmap/", "compressed", stores},
 	} {
 		for _, state := range []logintest.ReplicaState{logintest.Confirming, logintest.Late, logintest.Absent} {
 			t.Logf("%s %.150s, in state %d", tc.request, tc.body, state)
@@ -46,15 +50,32 @@ func TestOnlyUploadsNeedTheReplica(t *testing.T) {
 			c.send(tc.request, alice, fmt.Sprint("Content-Length: ", len(tc.body)))
 			c.write(tc.body)
 
-			if tc.stores && state != logintest.Confirming {
+			if tc.effect == stores && state == logintest.Absent || tc.effect != reads && state == logintest.Late {
 				c.want(503)
 			} else if c.want(200).body != tc.body {
 				t.Fatal("the body has changed")
 			}
-			if refused := s.requests.Load() == before; refused != (tc.stores && state == logintest.Absent) {
+			if refused := s.requests.Load() == before; refused != (tc.effect == stores && state == logintest.Absent) {
 				t.Fatalf("refused before it reached the backend: %t", refused)
 			}
 			c.Close()
+		}
+	}
+}
+
+func TestOnlyOwnMessagesWaitForOneUser(t *testing.T) {
+	s, replica := newSyncSite(t, echo)
+	for call, want := range map[string]mbox.Name{
+		`"Email/set", {"accountId": "alice", "destroy": ["a"]}`:         "user.alice",
+		`"Email/set", {"accountId": "bob", "destroy": ["a"]}`:           "",
+		`"CalendarEvent/set", {"accountId": "alice", "destroy": ["a"]}`: "",
+	} {
+		body, c := `{"methodCalls": [[`+call+`, "0"]]}`, s.dial()
+		c.send("POST /jmap/", alice, fmt.Sprint("Content-Length: ", len(body)))
+		c.write(body)
+		c.want(200)
+		if got := replica.Last(); !slices.Contains(got, mbox.Stored{Mailbox: want, Change: mbox.ChangeMailbox}) {
+			t.Errorf("%s waited for %v", call, got)
 		}
 	}
 }

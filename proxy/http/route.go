@@ -37,7 +37,8 @@ type route struct {
 	server    mbox.Server
 	settings  backend.Settings
 	upload    *upload      // nil without a body
-	stores    bool         // its response waits for a synchronous replica
+	effect    effect       // unless it only reads, its response waits for a synchronous replica
+	own       bool         // it changes nothing of other users
 	conn      *backendConn // that has carried it, unless it is anonymous
 }
 

@@ -62,6 +62,10 @@ func (srv *Server) createInbox(ctx context.Context, log *slog.Logger, user mbox.
 				"hint", "set autocreate_quota on the backend, or move.authname on the coordinators")
 		} else {
 			log.Info("created a new user's INBOX", "mailbox", inbox, "backend", server)
+			created := []mbox.Stored{changeOf(inbox), {Mailbox: inbox, Change: mbox.ChangeUser}} // with subscriptions and a script
+			if _, err := srv.cfg.Replication.Confirm(ctx, server, created); err != nil {
+				log.Warn("a new user's INBOX is not confirmed on the replica", "mailbox", inbox, "err", err)
+			}
 		}
 		if reached {
 			return // whatever the outcome: there must not be two

@@ -107,6 +107,10 @@ type exchange struct {
 	rests bool
 	// stores is the mailbox into which the command puts messages.
 	stores mbox.Name
+	// effect or changes say what else it changes. shares is set if earlier responses may wait for it (see unreplicated.go).
+	changes []mbox.Stored
+	effect  effect
+	shares  bool
 	// opens is the mailbox that the command's OK selects, nil for none.
 	opens *mbox.Entry
 	// state is what the response to such a command reports of it.
@@ -155,7 +159,7 @@ func (x *exchange) granted() bool {
 
 // renew makes x ready to be sent again.
 func (x *exchange) renew() {
-	*x = exchange{take: x.take, quiet: x.quiet, stall: x.stall, opens: x.opens, removes: x.removes}
+	*x = exchange{take: x.take, quiet: x.quiet, stall: x.stall, opens: x.opens, removes: x.removes, changes: x.changes}
 }
 
 // newConn makes a connection of the session's out of one that is signed on.

@@ -46,7 +46,7 @@ func (s *session) create(c *command) error {
 	}
 	raw = append(append(raw, params...), "\r\n"...)
 	for i, server := range servers {
-		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendReply}
+		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendReply, changes: []mbox.Stored{changeOf(name)}}
 		err := s.ask(server, false, x, func(string) []byte { return raw })
 		if err != nil && !x.answered && x.done == nil && isDown(err) && i < len(servers)-1 {
 			continue // never connected: the next candidate will do

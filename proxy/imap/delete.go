@@ -32,6 +32,7 @@ func (s *session) remove(c *command) error {
 			partly = partly || bytes.HasPrefix(line, []byte("* NO "))
 			return false
 		}}
+		x.changes = []mbox.Stored{changeOf(e.Name)}
 		err := s.ask(e.Location.Server(), c.verb.idempotent, x, func(string) []byte { return append(bytes.Clone(c.line), "\r\n"...) })
 		if err == nil && mupdateFailed(x.tagged) {
 			s.rollBack(e.Location.Server(), e, "")

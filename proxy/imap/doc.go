@@ -42,7 +42,7 @@
 //     any answer, and if the command may be executed twice.
 //   - An incomplete command of the client is never completed towards a backend. Internal closing is
 //     UNSELECT, never CLOSE, which expunges.
-//   - With synchronous replication, stored messages are acknowledged only once they are confirmed (see replication.go).
+//   - With synchronous replication, a change is acknowledged only once it is confirmed (see replication.go and unreplicated.go).
 //   - An unknown truth is never shown as an empty list: subscriptions in particular.
 //   - Who has not asked for referrals (RFC 2193) never sees one, and a backend's own is passed to nobody: it means
 //     "look again".

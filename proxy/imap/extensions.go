@@ -3,8 +3,6 @@ package imap
 import (
 	"bytes"
 	"strings"
-
-	"murder/internal/imapwire"
 )
 
 // extensions is a set of the extensions that change a connection permanently once they are enabled.
@@ -109,17 +107,5 @@ func bareWords(args []byte) (bare []byte) {
 // mentionsModseq reports whether a line contains a word that turns CONDSTORE on in some command. A backend may accept more
 // forms than enablesCondstore does, so its connection is treated as changed in any case.
 func mentionsModseq(line []byte) bool {
-	for i, c := range line {
-		switch c | 0x20 {
-		case 'c':
-			if imapwire.HasPrefixFold(line[i:], "CONDSTORE") || imapwire.HasPrefixFold(line[i:], "CHANGEDSINCE") {
-				return true
-			}
-		case 'm':
-			if imapwire.HasPrefixFold(line[i:], "MODSEQ") {
-				return true
-			}
-		}
-	}
-	return false
+	return countFold(line, "CONDSTORE")+countFold(line, "CHANGEDSINCE")+countFold(line, "MODSEQ") > 0
 }

@@ -23,7 +23,7 @@ func (s *session) atMailbox(c *command) error {
 		if c.name == "STATUS" {
 			return s.passStatus(e.Location.Server(), c)
 		}
-		return s.pass(e.Location.Server(), c)
+		return s.pass(e.Location.Server(), c, changeOf(e.Name))
 	})
 	if err != nil {
 		return err
@@ -41,12 +41,14 @@ func (s *session) conclude(c *command, x *exchange) error {
 }
 
 // atHome executes a command at the backend of the user's INBOX.
+//
+// Cyrus: the server's annotations are replicated together, also the private ones (annotate.c, write_entry).
 func (s *session) atHome(c *command) error {
 	server, err := s.home()
 	if err != nil {
 		return err
 	}
-	x, err := s.pass(server, c)
+	x, err := s.pass(server, c, mbox.Anywhere)
 	if err != nil {
 		return err
 	}
@@ -76,7 +78,7 @@ func (s *session) subscribe(c *command) error {
 	var home mbox.Server
 	err = s.whileHome(func(server mbox.Server) (sure bool, err error) {
 		home = server
-		x, err = s.pass(server, c)
+		x, err = s.pass(server, c, s.userChange())
 		return false, err
 	})
 	if c.name == "UNSUBSCRIBE" && errors.Is(err, errNoInbox) {
@@ -112,7 +114,7 @@ func (s *session) quota(c *command) error {
 	if elsewhere {
 		return no("CANNOT", "Mailboxes below this quota root are on several servers")
 	}
-	x, err := s.pass(server, c)
+	x, err := s.pass(server, c, mbox.Stored{Mailbox: e.Name, Change: mbox.ChangeQuota})
 	if err != nil {
 		return err
 	}

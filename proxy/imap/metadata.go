@@ -271,7 +271,7 @@ func (s *session) setMetadata(c *command) error {
 		if err != nil {
 			return nil, err
 		}
-		return s.pass(e.Location.Server(), c)
+		return s.pass(e.Location.Server(), c, changeOf(e.Name))
 	})
 	if err != nil {
 		return err

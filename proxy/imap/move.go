@@ -2,6 +2,7 @@ package imap
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -93,9 +94,15 @@ func (s *session) move(c *command, list []mbox.Entry, want mbox.Location) error 
 	if s.srv.braked(target) {
 		return no("UNAVAILABLE", "That server has many missing mailboxes and accepts no new ones; see murderctl doctor")
 	}
+	if err := s.admitWrite(target); err != nil {
+		return err
+	}
 	failed := make(map[mbox.Name]bool)
 	for _, e := range list {
 		x, err := s.xferOne(e, want)
+		if errors.Is(err, errUnreplicated) {
+			return err
+		}
 		if st, _, text := imapwire.ParseStatus(x.tagged); err != nil || st != imapwire.OK {
 			failed[e.Name] = true
 			s.log().Warn("moving a mailbox failed", "mailbox", e.Name, "backend", target, "err", err, "answer", text)
@@ -168,7 +175,7 @@ func some(names []string) string {
 // xferOne has one mailbox, with what belongs to it, sent from where it is.
 func (s *session) xferOne(e mbox.Entry, want mbox.Location) (*exchange, error) {
 	// Cyrus: an XFER may take as long as the mailbox is large.
-	x := &exchange{stall: 24 * time.Hour}
+	x := &exchange{stall: 24 * time.Hour, changes: []mbox.Stored{changeOf(e.Name)}}
 	ext, ok := s.view.External(e.Name)
 	if !ok {
 		return x, errBadName
@@ -183,7 +190,12 @@ func (s *session) xferOne(e mbox.Entry, want mbox.Location) (*exchange, error) {
 	err := s.ask(e.Location.Server(), false, x, func(tag string) []byte {
 		return []byte(tag + " " + cyrusadmin.XferCommand(ext, want) + "\r\n")
 	})
-	s.flush()
+	if target := s.at(want.Server()); err == nil && x.succeeded() && target != nil {
+		err = target.awaitMail([]mbox.Stored{{Mailbox: e.Name, Subtree: true}})
+	}
+	if err == nil {
+		_ = s.say("") // the move continues without its client
+	}
 	return x, err
 }
 

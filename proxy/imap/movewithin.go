@@ -90,6 +90,11 @@ func (w *withheld) Write(p []byte) (int, error) {
 	return w.buf.Write(p)
 }
 
+func (w *writer) withholds() bool {
+	_, held := w.dst.(*withheld)
+	return held
+}
+
 // withhold sends the client nothing more until stop is called, which returns what was written meanwhile.
 func (w *sharedWriter) withhold() (stop func() []byte) {
 	w.Lock()

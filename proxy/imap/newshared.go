@@ -24,7 +24,7 @@ func (s *session) closeNewShared(before mbox.View, server mbox.Server, name mbox
 			continue
 		}
 
-		x := &exchange{stall: s.cfg.Limits.BackendReply}
+		x := &exchange{stall: s.cfg.Limits.BackendReply, changes: []mbox.Stored{changeOf(name)}}
 		err := s.ask(server, true, x, func(tag string) []byte {
 			return append(appendName([]byte(tag+" DELETEACL"), string(ext)), " anyone\r\n"...)
 		})

@@ -35,13 +35,18 @@ func (c *conn) read(last *exchange) {
 		}
 		c.mu.Lock()
 		var x *exchange
+		first := false
 		if len(c.queue) > 0 {
 			x = c.queue[0]
+			first = !x.answered
 			// A server that takes its leave has not answered.
 			x.answered = x.answered || classify(head) != kindBye
 		}
 		selected := c.selected
 		c.mu.Unlock()
+		if x != nil && (x.effect != noEffect || x.changes != nil) {
+			c.noteChange(x, head, first)
+		}
 		if more := c.release(head, x) && c.one(head, x, selected); !more {
 			return
 		}
@@ -260,6 +265,9 @@ func (c *conn) taggedLine(head []byte, x *exchange, selected bool) bool {
 		return false
 	} else if bytes.IndexByte(c.in.Buffered(), '\n') < 0 {
 		c.s.flush()
+	}
+	if !x.hold && c.s.owes.Load() && !c.nextSharesWait() {
+		_ = c.s.say("") // the writer keeps its error
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

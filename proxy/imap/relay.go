@@ -29,6 +29,7 @@ func (s *session) relay(c *command) error {
 		s.srv.metrics.command(c, st.String(), "")
 		b.count(st)
 	}}
+	x.effect, x.shares = s.effectOf(c), c.sharesWait()
 	if c.open {
 		x.more = make(chan struct{}, 1)
 	}

@@ -60,6 +60,7 @@ func (s *session) rename(c *command) error {
 			}
 			return false
 		}}
+		x.changes = []mbox.Stored{changeOf(e.Name), changeOf(name)}
 		err = s.ask(e.Location.Server(), false, x, func(tag string) []byte {
 			raw := appendName(appendName([]byte(tag+" RENAME"), from), to)
 			return append(raw, "\r\n"...)
@@ -112,7 +113,7 @@ func (s *session) renameTo(c *command, from, to, word string) error {
 	if want.Partition() == "" {
 		return ok("Mailbox is already on that server")
 	}
-	x := &exchange{tag: c.tag}
+	x := &exchange{tag: c.tag, changes: []mbox.Stored{changeOf(e.Name)}}
 	err = s.ask(e.Location.Server(), false, x, func(tag string) []byte {
 		raw := appendName(appendName([]byte(tag+" RENAME"), from), to)
 		// Cyrus: the location must be an atom.

@@ -11,14 +11,14 @@ import (
 	"murder/internal/recent"
 )
 
-// Replication decides when a command that stores messages may be acknowledged. *syncrep.Service satisfies it. It is asked for
+// Replication decides when a command that changes something may be acknowledged. *syncrep.Service satisfies it. It is asked for
 // each command, so a change applies to open sessions.
 type Replication interface {
 	// Synchronous reports whether Confirm may block or fail.
 	Synchronous(server mbox.Server) bool
-	// Admit fails if nothing may be stored on the server now. It does not block.
+	// Admit fails if no mail may be stored on the server now. It does not block.
 	Admit(server mbox.Server) error
-	// Confirm succeeds when mail that the server has stored may be acknowledged. It reports whether that has only one copy.
+	// Confirm succeeds when what the server has stored may be acknowledged. It reports whether that has only one copy.
 	Confirm(ctx context.Context, server mbox.Server, stored []mbox.Stored) (unprotected bool, err error)
 }
 
@@ -32,11 +32,13 @@ func (asynchronous) Confirm(context.Context, mbox.Server, []mbox.Stored) (bool, 
 	return false, nil
 }
 
+const unreplicatedText = "The last command was not confirmed on the replica; reconnect and check its result"
+
 var (
 	errNoReplica = no("UNAVAILABLE", "The server of this mailbox has no working replica, try again later")
 	// errUnreplicated ends the session without a tagged response: OK would promise a second copy, and NO would claim that
 	// nothing was stored (RFC 9051 sections 6.3.12 and 6.4.7).
-	errUnreplicated = errors.New("messages are not confirmed on the replica")
+	errUnreplicated = errors.New("the change is not confirmed on the replica")
 )
 
 // admitWrite returns the refusal of a command that would store messages on server, or nil.
@@ -49,22 +51,33 @@ func (s *session) admitWrite(server mbox.Server) error {
 
 // awaitReplica returns nil when the client may learn the result of x, a completed command that stores messages.
 func (c *conn) awaitReplica(x *exchange) error {
-	replication := c.s.cfg.Replication
-	if !replication.Synchronous(c.server) || !x.succeeded() {
+	if !c.s.cfg.Replication.Synchronous(c.server) || !x.succeeded() {
 		return nil
 	}
 
-	defer c.postponeDrain()() // a switchover would fail the confirmation
-	unprotected, err := replication.Confirm(c.s.ctx, c.server, []mbox.Stored{{Mailbox: x.stores}})
-	if err != nil {
-		return fmt.Errorf("%w: %w", errUnreplicated, err)
+	stored := c.s.withSeenState(mbox.Stored{Mailbox: x.stores})
+	if x.removes {
+		stored = append(stored, changeOf(c.s.sel.name))
 	}
+	return c.awaitMail(stored)
+}
 
+// awaitMail takes a list that begins with new mail.
+func (c *conn) awaitMail(stored []mbox.Stored) error {
+	unprotected, err := c.confirm(c.s.ctx, stored)
 	if unprotected { // under no user, because it is no delivery
 		c.s.cfg.Recent.AddDelivery("", recent.Delivery{At: time.Now(), Code: 250, Unprotected: true, Protocol: "imap",
-			Backend: string(c.server), From: string(c.s.user), To: string(x.stores)})
+			Backend: string(c.server), From: string(c.s.user), To: string(stored[0].Mailbox)})
 	}
-	return nil
+	return err
+}
+
+func (c *conn) confirm(ctx context.Context, stored []mbox.Stored) (unprotected bool, err error) {
+	defer c.postponeDrain()() // a switchover would fail the confirmation
+	if unprotected, err = c.s.cfg.Replication.Confirm(ctx, c.server, stored); err != nil {
+		return false, fmt.Errorf("%w: %w", errUnreplicated, err)
+	}
+	return unprotected, nil
 }
 
 func (x *exchange) succeeded() bool {
@@ -86,5 +99,5 @@ func (s *session) endWithoutResult(c *command, err error) {
 		s.sayBye("UNAVAILABLE", "The last command may have copied only some messages; reconnect and check its result")
 		return
 	}
-	s.sayBye("UNAVAILABLE", "The last command was not confirmed on the replica; reconnect and check its result")
+	s.sayBye("UNAVAILABLE", unreplicatedText)
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -22,8 +23,19 @@ type replica struct {
 	of               mbox.Server
 	admit, confirm   error
 	on               atomic.Bool
-	confirmations    atomic.Int32
+	confirmations    atomic.Int32 // of mail
 	duringTheBarrier func()
+
+	mu      sync.Mutex
+	changes []string // one for each confirmation that has any
+}
+
+func (p *replica) takeChanges() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	changes := p.changes
+	p.changes = nil
+	return strings.Join(changes, "; ")
 }
 
 func (p *replica) Synchronous(server mbox.Server) bool { return p.on.Load() && server == p.of }
@@ -35,8 +47,27 @@ func (p *replica) Admit(server mbox.Server) error {
 	return p.admit
 }
 
-func (p *replica) Confirm(_ context.Context, _ mbox.Server, stored []mbox.Stored) (bool, error) {
-	if len(stored) != 1 || stored[0].Mailbox == "" {
+func (p *replica) Confirm(_ context.Context, server mbox.Server, stored []mbox.Stored) (bool, error) {
+	if !p.Synchronous(server) {
+		return false, nil
+	}
+
+	var changes []string
+	for _, s := range stored {
+		if s.IsChange() {
+			changes = append(changes, fmt.Sprint(s.Change, ":", s.Mailbox))
+		}
+	}
+	if changes != nil {
+		p.mu.Lock()
+		p.changes = append(p.changes, strings.Join(changes, " "))
+		p.mu.Unlock()
+	}
+	if stored[0].IsChange() {
+		return false, p.confirm
+	}
+
+	if stored[0].Mailbox == "" {
 		return false, fmt.Errorf("the command names no mailbox: %v", stored)
 	}
 	p.confirmations.Add(1)

@@ -340,9 +340,12 @@ func (s *session) ask(server mbox.Server, again bool, x *exchange, format func(t
 }
 
 // pass sends the client's whole command to server as it is, and relays everything but the tagged
-// line, which it returns.
-func (s *session) pass(server mbox.Server, c *command) (*exchange, error) {
+// line, which it returns. change is what it changes, unless it is read-only.
+func (s *session) pass(server mbox.Server, c *command, change mbox.Stored) (*exchange, error) {
 	x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendReply, removes: c.removes()}
+	if c.verb.changes() {
+		x.changes = []mbox.Stored{change}
+	}
 	err := s.ask(server, c.verb.idempotent, x, func(string) []byte {
 		return append(bytes.Clone(c.line), "\r\n"...)
 	})
@@ -354,7 +357,9 @@ func (s *session) tagged(c *command, x *exchange) error {
 	s.refresh()
 	x.tagged = withCode(x.tagged)
 	c.relayed = x.tagged
-	if err := s.say(string(x.tagged)); err != nil {
+	if s.owes.Load() && bytes.IndexByte(s.in.Buffered(), '\n') >= 0 { // the next command may share the wait
+		s.writeRaw(x.tagged)
+	} else if err := s.say(string(x.tagged)); err != nil {
 		return err
 	}
 	st, code, _ := imapwire.ParseStatus(x.tagged)

@@ -153,10 +153,10 @@ func (s *session) leaveMailbox() {
 
 // unselect executes CLOSE and UNSELECT.
 func (s *session) unselect(c *command) error {
-	old := s.selection()
+	old, effect := s.selection(), s.effectOf(c)
 	b := old.at
 	s.deselect() // from here the loss of this backend is no longer the end
-	x := &exchange{tag: c.tag, all: true, brief: c.brief()}
+	x := &exchange{tag: c.tag, all: true, brief: c.brief(), effect: effect}
 	err := b.do(x, func(string) []byte { return append(bytes.Clone(c.line), "\r\n"...) })
 	if err != nil {
 		s.drop(b)

@@ -120,6 +120,9 @@ type session struct {
 	alerts  map[string]struct{} // texts of alerts the client has seen
 
 	copying atomic.Bool // a COPY in parts is running
+
+	owed map[*conn][]mbox.Stored // changes for which the output waits; by the lock of out (see unreplicated.go)
+	owes atomic.Bool             // there are some
 }
 
 // run serves the client until it leaves, or is parked for the first time.
@@ -229,7 +232,7 @@ func (s *session) await(until time.Time) ([]byte, error) {
 			s.sel.at.push()
 		}
 		if s.out.TryLock() { // else it is a pump's, maybe for a long message, who flushes when he waits
-			s.out.flush()
+			s.flushLocked()
 			s.out.Unlock()
 		}
 	}
@@ -380,6 +383,11 @@ func (s *session) execute(line []byte) bool {
 	if s.sel.at != nil && (c.verb == nil || c.verb.route != routeRelay || c.verb.bare && c.open) { // the last has a literal to be skipped
 		s.sel.at.drain() // answers come in the order of the commands
 	}
+	if s.owes.Load() && !c.sharesWait() {
+		if err := s.say(""); err != nil {
+			return false
+		}
+	}
 	switch {
 	case errors.Is(err, imapwire.ErrBadLiteral):
 		s.sayBye("", "Literal too large")
@@ -492,30 +500,6 @@ func (s *session) alive() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.dead
-}
-
-// say sends text to the client at once.
-func (s *session) say(text string) error {
-	s.out.Lock()
-	defer s.out.Unlock()
-	s.out.puts(text)
-	if err := s.out.flush(); err != nil {
-		return fmt.Errorf("%w: %w", errClient, err)
-	}
-	return nil
-}
-
-// writeRaw queues whole lines for the client.
-func (s *session) writeRaw(p []byte) {
-	s.out.Lock()
-	defer s.out.Unlock()
-	s.out.put(p)
-}
-
-func (s *session) flush() {
-	s.out.Lock()
-	defer s.out.Unlock()
-	s.out.flush()
 }
 
 // byeStall is how long the last word may take.

@@ -43,7 +43,7 @@ func (s *session) passStatus(server mbox.Server, c *command) (x *exchange, err e
 	items := strings.TrimPrefix(string(c.Rest()), " ")
 	others, id := splitID(items)
 	if id == "" {
-		return s.pass(server, c)
+		return s.pass(server, c, mbox.Stored{})
 	}
 	head := c.line[:len(c.line)-len(items)]
 	var lines [2][]byte

@@ -111,8 +111,8 @@ func TestVerbsThatMayNot(t *testing.T) {
 }
 
 // verbRig is a rig with a session that may give a command, with INBOX open.
-func verbRig(t *testing.T, v *verb) (*rig, *dialogue) {
-	r := newRig(t)
+func verbRig(t *testing.T, v *verb, config ...func(*Config)) (*rig, *dialogue) {
+	r := newRig(t, config...)
 	r.stubs["b1"].caps += " REPLACE"
 	r.stubs["b1"].add("user.cyrus", "cyrus\tlrswipkxte\t")
 	r.stubs["b2"].add("shared", "anyone\tlrswipkxtea\t")

@@ -20,14 +20,15 @@ This page shows how a frontend handles each IMAP command. "make docs" generates 
 - **Retried**: the command is sent once more if an idle backend connection closes without responding. Other commands
   fail in that case, because their outcome is unknown.
 - **Waits for map**: the client gets OK only after the change is in the map, so it is visible at every frontend.
+- **Waits for replica**: with [synchronous replication](replication.md#what-is-covered), the client gets OK only after the replica has the change.
 - **Referral**: who is referred to the backend, if imap.referrals is set and the backend has a public name. Only clients that
   have sent RLIST, RLSUB or LIST (REMOTE) get referrals.
 
 Any other command gets BAD. If a backend is unreachable, only commands for its mailboxes fail, with NO [UNAVAILABLE].
 An open session [waits for the backend of its INBOX](failure-modes.md#open-imap-sessions), and gets BYE instead of NO.
 
-| Command | State | Runs on | Retried | Waits for map | Referral | Notes |
-|---|---|---|---|---|---|---|
+| Command | State | Runs on | Retried | Waits for map | Waits for replica | Referral | Notes |
+|---|---|---|---|---|---|---|---|
 `)
 	// Commands that are handled alike share a row.
 	var rows []string
@@ -37,7 +38,7 @@ An open session [waits for the backend of its INBOX](failure-modes.md#open-imap-
 		if v.admin {
 			note = strings.TrimSpace("Administrators only. " + note)
 		}
-		row := fmt.Sprintf("%s | %s | %s | %s | %s | %s", v.phases, v.route, mark(v.idempotent), mark(v.barrier), v.refers, note)
+		row := fmt.Sprintf("%s | %s | %s | %s | %s | %s | %s", v.phases, v.route, mark(v.idempotent), mark(v.barrier), mark(v.changes()), v.refers, note)
 		if names[row] == nil {
 			rows = append(rows, row)
 		}

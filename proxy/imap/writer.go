@@ -1,6 +1,7 @@
 package imap
 
 import (
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -16,6 +17,7 @@ type writer struct {
 	dst   io.Writer
 	conn  net.Conn     // takes the deadline
 	after func() error // flushes dst itself (compression), if not nil
+	gate  func()       // runs before anything is sent, if not nil (see unreplicated.go)
 	stall time.Duration
 	armed time.Time // when the deadline was last set
 	pool  *[imapwire.ChunkSize]byte
@@ -81,7 +83,18 @@ func (w *writer) flush() error {
 	return w.err
 }
 
+// sendLast sends text in place of what is queued, and nothing after it.
+func (w *writer) sendLast(text string) {
+	if w.send([]byte(text)); w.after != nil && w.err == nil {
+		_ = w.after() // the connection ends in any case
+	}
+	w.err = net.ErrClosed
+}
+
 func (w *writer) send(p []byte) {
+	if w.gate != nil && w.err == nil && len(p) > 0 && !w.withholds() {
+		w.gate()
+	}
 	if w.err != nil || len(p) == 0 {
 		return
 	}
@@ -94,4 +107,35 @@ func (w *writer) send(p []byte) {
 	}
 	_, w.err = w.dst.Write(p)
 	w.sent = true
+}
+
+// say sends text to the client at once.
+func (s *session) say(text string) error {
+	s.out.Lock()
+	defer s.out.Unlock()
+	s.out.puts(text)
+	if err := s.out.flush(); err != nil {
+		return fmt.Errorf("%w: %w", errClient, err)
+	}
+	return nil
+}
+
+// writeRaw queues whole lines for the client.
+func (s *session) writeRaw(p []byte) {
+	s.out.Lock()
+	defer s.out.Unlock()
+	s.out.put(p)
+}
+
+// flush sends what is queued, unless that would wait for a replica. say does both.
+func (s *session) flush() {
+	s.out.Lock()
+	defer s.out.Unlock()
+	s.flushLocked()
+}
+
+func (s *session) flushLocked() {
+	if s.owed == nil {
+		_ = s.out.flush() // the writer keeps its error
+	}
 }

@@ -18,7 +18,7 @@ type Replication interface {
 	Confirm(ctx context.Context, server mbox.Server, stored []mbox.Stored) (unprotected bool, err error)
 }
 
-// Uploads makes requests that store content wait for a synchronous replica. The zero value never waits.
+// Uploads makes requests that change something wait for a synchronous replica. The zero value never waits.
 type Uploads struct {
 	Replication Replication
 	Recent      *recent.Log // gets those that are acknowledged with one copy
@@ -29,6 +29,8 @@ type Upload struct {
 	Server mbox.Server
 	// Trees are the mailboxes in or below which it has stored content.
 	Trees []mbox.Name
+	// Changes is what else it has changed. A request with only those needs no Admit, and is not traced.
+	Changes []mbox.Stored
 	// These are for murderctl trace.
 	Protocol, User, Target string
 	// Traced, if set, belongs to a stream. That is traced once while it has one copy, so that its frames displace no deliveries.
@@ -58,8 +60,8 @@ func (u Uploads) Confirm(ctx context.Context, up Upload) error {
 	for _, root := range up.Trees {
 		stored = append(stored, mbox.Stored{Mailbox: root, Subtree: true})
 	}
-	unprotected, err := u.Replication.Confirm(ctx, up.Server, stored)
-	if err != nil {
+	unprotected, err := u.Replication.Confirm(ctx, up.Server, append(stored, up.Changes...))
+	if err != nil || len(up.Trees) == 0 && len(up.Changes) > 0 {
 		return err
 	}
 

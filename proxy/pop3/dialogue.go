@@ -7,7 +7,10 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 
+	"murder/internal/imapwire"
+	"murder/internal/mbox"
 	"murder/proxy/login"
 )
 
@@ -32,6 +35,11 @@ type dialogue struct {
 	// it cannot write once it has seen the end of its input.
 	postpone func() (resume func())
 	resume   func() // nil before QUIT
+
+	mailbox   mbox.Name
+	deleted   bool        // the client has sent DELE
+	expunging atomic.Bool // and then QUIT (see replication.go)
+	held      []byte      // only down uses it
 
 	command [16]byte // beginning of the client's current line
 	length  int      // of that line so far
@@ -64,7 +72,7 @@ func (d *dialogue) down(s *login.Session, b *login.Backend) error {
 		if line, _, whole := bytes.Cut(rest, []byte("\n")); whole && bytes.HasPrefix(line, []byte("-ERR")) {
 			due = p[:n+len(line)+1]
 		}
-		if _, err := s.Write(due); err != nil {
+		if _, err := s.Write(d.holdReply(s, b, due)); err != nil {
 			return errClient
 		}
 		if len(rest) > 0 {
@@ -73,6 +81,7 @@ func (d *dialogue) down(s *login.Session, b *login.Backend) error {
 		}
 		return nil
 	})
+	d.releaseReply(s, b)
 	d.close()
 	if errors.Is(err, errClient) {
 		return err
@@ -144,12 +153,16 @@ func (d *dialogue) asked(p []byte) bool {
 func (d *dialogue) owe(command string) {
 	verb, arg, _ := strings.Cut(command, " ")
 	many := false
+	d.deleted = d.deleted || imapwire.HasPrefixFold([]byte(verb), "DELE")
 	switch strings.ToUpper(verb) {
 	case "RETR", "TOP", "CAPA":
 		many = true
 	case "LIST", "UIDL":
 		many = strings.TrimSpace(arg) == ""
 	case "QUIT":
+		if d.deleted && arg == "" {
+			d.expunging.Store(true)
+		}
 		if d.over = true; d.postpone != nil {
 			d.resume = d.postpone()
 		}

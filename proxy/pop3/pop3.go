@@ -213,7 +213,7 @@ func (s *session) enter(account auth.Account, folder string) error {
 	if err := s.Say(consent + "\r\n"); err != nil {
 		return err
 	}
-	d := dialogue{postpone: b.PostponeDrain}
+	d := dialogue{postpone: b.PostponeDrain, mailbox: name}
 	s.Finishing(d.ending)
 	s.Pipe(b, func() error { return d.up(s.Session, b) }, func() error { return d.down(s.Session, b) }, nil)
 	return errLeave

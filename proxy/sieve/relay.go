@@ -24,7 +24,8 @@ const (
 	ordinary   kind = iota
 	capability      // the backend's list, without what is ours
 	refused         // not sent to the backend: the answer is ours
-	upload          // an OK waits for a synchronous replica
+	change          // an OK waits for a synchronous replica
+	upload          // a change that needs a replica, if its backend requires one
 	deferred        // an upload that is refused, because there is no replica
 	logout
 )
@@ -146,8 +147,10 @@ func classify(line string) (kind, arguments) {
 		return logout, args
 	case verb == "PUTSCRIPT", verb == "RENAMESCRIPT", verb == "SETACTIVE":
 		return upload, args
+	case slices.Contains([]string{"LISTSCRIPTS", "GETSCRIPT", "CHECKSCRIPT", "HAVESPACE", "NOOP"}, verb):
+		return ordinary, args
 	}
-	return ordinary, args
+	return change, args
 }
 
 // oneCommand reports whether the backend reads a line as one command. Cyrus: timsieved goes on behind the first thing that it does not
@@ -254,8 +257,8 @@ func (r *relay) line(line []byte) error {
 		r.s.Log.Warn("unexpected data from the backend; closing the session", "said", string(line[:min(len(line), 80)]))
 		return errUnasked // the client would take it for the answer to his next command
 	}
-	if status == "OK" && len(r.pending) > 0 && r.pending[0] == upload {
-		if err := r.awaitReplica(); err != nil {
+	if status == "OK" && len(r.pending) > 0 && (r.pending[0] == upload || r.pending[0] == change) {
+		if err := r.awaitReplica(r.pending[0]); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"net"
 	"testing"
 
+	"murder/internal/mbox"
 	"murder/proxy/login/logintest"
 )
 
@@ -20,7 +21,15 @@ func TestUploadsWaitForTheReplica(t *testing.T) {
 
 	replica.Set(logintest.Absent)
 	p.Ask("NOOP\r\nPUTSCRIPT {1+}\r\na {7+}\r\nkeep;\r\n\r\nLISTSCRIPTS", `OK "NOOP"$`, "NO (TRYLATER)", `OK "LISTSCRIPTS"$`)
+	p.Ask(`DELETESCRIPT "b"`, `OK "DELETESCRIPT`)
 
 	replica.Set(logintest.Late)
 	p.Ask("NOOP\r\nSETACTIVE \"a\"", `OK "NOOP"$`, `BYE (TRYLATER) "The last command was not confirmed`, "<EOF>$")
+
+	p = greeted(dial)
+	p.Ask(plain("", "alice", "secret"), "OK$")
+	p.Ask(`DELETESCRIPT "a"`, `BYE (TRYLATER) "The last command was not confirmed`, "<EOF>$")
+	if got := replica.Last(); len(got) != 1 || got[0] != (mbox.Stored{Mailbox: "user.alice", Change: mbox.ChangeUser}) {
+		t.Errorf("waited for %v", got)
+	}
 }

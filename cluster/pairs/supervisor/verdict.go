@@ -52,7 +52,7 @@ func (v Verdict) count() string {
 	case v.Uncounted != "":
 		return fmt.Sprintf("At least %s %s acknowledged with one copy, and can be missing (%s)", what, verb, v.Uncounted)
 	case v.Messages+v.IMAPCommands+v.Uploads == 0:
-		return "No message was acknowledged with one copy since, but older mail can be missing"
+		return "No message was acknowledged with one copy since, but older mail and other changes can be missing"
 	}
 	return fmt.Sprintf("%s %s acknowledged with one copy, and can be missing", what, verb)
 }

@@ -249,13 +249,18 @@ func (s *Service) watchLeader(ctx context.Context) {
 
 func (s *Service) checkWithoutLeader(ctx context.Context, record fsm.Protection) {
 	v := s.host.State()
-	if _, isolated := s.isolationOf(record.Backend); isolated || !record.Strict || !needsBarriers(v, record.Backend) {
+	if !record.Strict || !needsBarriers(v, record.Backend) {
 		return
 	}
 
 	if v.SyncMode(record.Backend) == fsm.SyncRequire {
 		s.suspend(record.Backend, errors.New("no leader responds"))
-	} else if other, err := s.pair(record.Backend).read(ctx, s.atWitness(record.Witness)); err != nil || other.Seal != 0 {
+		return
+	}
+	if _, isolated := s.isolationOf(record.Backend); isolated {
+		return
+	}
+	if other, err := s.pair(record.Backend).read(ctx, s.atWitness(record.Witness)); err != nil || other.Seal != 0 {
 		s.isolate(record.Backend, true)
 	}
 }

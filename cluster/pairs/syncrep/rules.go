@@ -44,8 +44,9 @@ func (p pair) doubt(ctx context.Context, at place, cause string) (fsm.Protection
 	return at(ctx, c)
 }
 
-// acknowledge decides about mail that has been stored, in the mode prefer. local is the frontend's own copy of the record,
-// which only tells it where to begin. barrier returns a cause if the replica has failed, and an error if the backend has.
+// acknowledge decides about stored mail in the mode prefer, and about other changes in either mode. local is the frontend's own
+// copy of the record, which only tells it where to begin. barrier returns a cause if the replica has failed, and an error if the
+// backend has.
 func (p pair) acknowledge(ctx context.Context, local fsm.Protection, barrier func() (cause, err error)) (oneCopy bool, _ error) {
 	if local.Status == fsm.ProtectionOut {
 		record, err := p.read(ctx, p.raft)

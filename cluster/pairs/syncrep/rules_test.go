@@ -14,7 +14,8 @@ import (
 )
 
 // This test runs the functions of rules.go and fsm.Protection.After in every order: two deliveries, two leaders, a failover and
-// a witness that loses its file. Each request can be delayed, lost, or lose its response.
+// a witness that loses its file. Each request can be delayed, lost, or lose its response. A change other than mail takes the
+// steps of a delivery with prefer, in either mode. A delivery with require takes those that end with a barrier that passes.
 //
 // An actor is a function that is deterministic in the responses that it gets. To learn its next request, it is run again with
 // those so far.

@@ -1,4 +1,4 @@
-// Package syncrep makes replication synchronous: a frontend acknowledges mail only after a barrier (package relay) has shown
+// Package syncrep makes replication synchronous: a frontend acknowledges a change only after a barrier (package relay) has shown
 // that the replica has it, or after it has been recorded that the pair is not protected.
 //
 // That record is an fsm.Protection, which Raft (places.go) and the replica's agent (witness.go) both keep. rules.go has the
@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -141,19 +142,23 @@ func (s *Service) WouldAdmit(server mbox.Server) error {
 	return nil
 }
 
-// Confirm succeeds when mail that a server has just stored may be acknowledged. It reports whether that has only one copy.
+// Confirm succeeds when what a server has just stored may be acknowledged. It reports whether that has only one copy.
+//
+// Only new mail can be deferred. So other changes follow the rules of the mode prefer in either mode, and need no Admit.
 func (s *Service) Confirm(ctx context.Context, server mbox.Server, stored []mbox.Stored) (unprotected bool, err error) {
 	if !s.Synchronous(server) {
 		return false, nil
 	}
 
-	v := s.host.State()
+	v, mail := s.host.State(), hasMail(stored)
 	switch current := v.CurrentName(server); {
 	case s.outdated(server):
 		err = errOutdated
+	case !mail && v.ClusterVersion() < fsm.Version8:
+		return false, nil
 	case errors.Is(roleObstacle(v, current), errReplaced):
 		err = errReplaced
-	case v.SyncMode(current) == fsm.SyncPrefer:
+	case !mail, v.SyncMode(current) == fsm.SyncPrefer:
 		unprotected, err = s.acknowledge(ctx, current, stored)
 	default:
 		unprotected, err = s.confirmOrSuspend(ctx, current, stored)
@@ -162,7 +167,11 @@ func (s *Service) Confirm(ctx context.Context, server mbox.Server, stored []mbox
 		err = errReplaced // during a long pause of this node; the server may be in use again, with a new disk
 	}
 
-	count := func(result string) { s.metrics.writes.WithLabelValues(string(v.CurrentName(server)), result).Inc() }
+	counter := s.metrics.changes
+	if mail {
+		counter = s.metrics.writes
+	}
+	count := func(result string) { counter.WithLabelValues(string(v.CurrentName(server)), result).Inc() }
 	switch {
 	case err != nil:
 		count(resultUnconfirmed)
@@ -173,6 +182,11 @@ func (s *Service) Confirm(ctx context.Context, server mbox.Server, stored []mbox
 		count(resultReplicated)
 	}
 	return unprotected, nil
+}
+
+// hasMail is also true for an empty list, which can be anything.
+func hasMail(stored []mbox.Stored) bool {
+	return len(stored) == 0 || slices.ContainsFunc(stored, func(s mbox.Stored) bool { return !s.IsChange() })
 }
 
 func lastFence(v *fsm.View, server mbox.Server) int64 {
@@ -196,7 +210,7 @@ func roleObstacle(v *fsm.View, server mbox.Server) error {
 func (s *Service) await(ctx context.Context, server mbox.Server, stored []mbox.Stored) (cause, err error) {
 	if cause = roleObstacle(s.host.State(), server); cause == nil {
 		began := time.Now()
-		if cause = s.cfg.Barrier(ctx, server, stored); cause == nil {
+		if cause = s.barrierFor(ctx, server, stored); cause == nil {
 			s.metrics.wait.Observe(time.Since(began).Seconds())
 			return nil, nil
 		}
@@ -214,6 +228,17 @@ func (s *Service) await(ctx context.Context, server mbox.Server, stored []mbox.S
 		return nil, errReplaced
 	}
 	return cause, nil
+}
+
+// barrierFor turns mbox.Anywhere into a barrier for all changes. One for the other entries follows, because it also verifies them.
+func (s *Service) barrierFor(ctx context.Context, server mbox.Server, stored []mbox.Stored) error {
+	if slices.Contains(stored, mbox.Anywhere) {
+		stored = slices.DeleteFunc(slices.Clone(stored), func(s mbox.Stored) bool { return s == mbox.Anywhere })
+		if err := s.cfg.Barrier(ctx, server, nil); err != nil || len(stored) == 0 {
+			return err
+		}
+	}
+	return s.cfg.Barrier(ctx, server, stored)
 }
 
 func (s *Service) responds(ctx context.Context, server mbox.Server) bool {

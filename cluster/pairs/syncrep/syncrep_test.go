@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -152,6 +153,80 @@ func TestModes(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// change returns what a client sees after a change of flags, and the status at that time.
+func (s *site) change() string {
+	began, result := time.Now(), "ok"
+	if _, err := s.Confirm(s.t.Context(), "a", []mbox.Stored{{Mailbox: "user.kim", Change: mbox.ChangeMailbox}}); err != nil {
+		result = "unconfirmed"
+	}
+	if time.Since(began) > 0 {
+		result = "late " + result
+	}
+	return result + ", " + [...]string{"out", "joining", "in"}[s.record().Status]
+}
+
+func TestChangesFollowPreferInEitherMode(t *testing.T) {
+	steps := []struct {
+		name   string
+		change func(*site)
+		want   string
+	}{
+		{"working", (*site).rejoin, "ok, in"},
+		{"dead backend", func(s *site) { s.stalled.Store(true); s.dead.Store(true) }, "late unconfirmed, in"},
+		{"dead replica", func(s *site) { s.dead.Store(false) }, "late ok, out"},
+		{"afterwards", func(*site) {}, "ok, out"},
+		{"repaired", func(s *site) { s.stalled.Store(false); s.rejoin() }, "ok, in"},
+		{"strict, without a leader", func(s *site) {
+			s.apply(fsm.ChangeProtection{Backend: "a", Step: fsm.ProtectionSetRules, Replica: "b", Strict: true})
+			s.stalled.Store(true)
+			s.leaderless.Store(true)
+		}, "late unconfirmed, in"},
+	}
+	for _, mode := range []fsm.SyncMode{fsm.SyncPrefer, fsm.SyncRequire} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, fsm.Version8, mode)
+			for _, step := range steps {
+				step.change(s)
+				if got := s.change(); got != step.want {
+					t.Errorf("mode %q, %s: got %s, want %s", mode, step.name, got, step.want)
+				}
+			}
+
+			// An isolated frontend must still stop the mail that needs a replica.
+			s.checkWithoutLeader(t.Context(), s.record())
+			if s.Admit("a") == nil {
+				t.Errorf("mode %q: mail is admitted", mode)
+			}
+		})
+	}
+}
+
+func TestChangesDoNotWaitAtVersion7(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, fsm.Version7, fsm.SyncRequire)
+		s.rejoin()
+		s.stalled.Store(true)
+		if got := s.change(); got != "ok, in" {
+			t.Error(got)
+		}
+	})
+}
+
+func TestAnywhereWaitsForEverything(t *testing.T) {
+	s := newSite(t, fsm.Version8, fsm.SyncRequire)
+	var calls [][]mbox.Stored
+	s.cfg.Barrier = func(_ context.Context, _ mbox.Server, stored []mbox.Stored) error {
+		calls = append(calls, stored)
+		return nil
+	}
+
+	upload := mbox.Stored{Mailbox: "user.kim", Subtree: true}
+	_, err := s.Confirm(t.Context(), "a", []mbox.Stored{upload, mbox.Anywhere})
+	if err != nil || !reflect.DeepEqual(calls, [][]mbox.Stored{nil, {upload}}) {
+		t.Errorf("barriers %v: %v", calls, err)
 	}
 }
 

@@ -111,13 +111,15 @@ func (s *Service) findings() (list []admin.Finding) {
 		list = append(list, f)
 	}
 	for backend := range s.suspended {
-		add(backend, s.mode(backend))
+		if _, isolated := s.isolated[backend]; !isolated {
+			add(backend, s.mode(backend))
+		}
 	}
 	for backend, state := range s.isolated {
 		if state.noWitness && recordOf(s.host.State(), backend).Strict {
 			add(backend, fsm.SyncRequire) // it has the same effect
 		} else {
-			add(backend, fsm.SyncPrefer)
+			add(backend, s.mode(backend))
 		}
 	}
 	return list

@@ -15,11 +15,17 @@ type ReplicaState int32
 const (
 	Confirming ReplicaState = iota
 	Late                    // they are admitted, but not confirmed
-	Absent                  // they are not admitted
+	Absent                  // they are not admitted, and other changes are accepted with one copy
 )
 
 // Replica is a login.Replication for which every backend is synchronous.
-type Replica struct{ state atomic.Int32 }
+type Replica struct {
+	state atomic.Int32
+	last  atomic.Pointer[[]mbox.Stored]
+}
+
+// Last returns the entries of the last call of Confirm.
+func (r *Replica) Last() []mbox.Stored { return *r.last.Load() }
 
 // Set applies to the next call.
 func (r *Replica) Set(state ReplicaState) { r.state.Store(int32(state)) }
@@ -38,7 +44,11 @@ func (r *Replica) Admit(mbox.Server) error {
 }
 
 // Confirm implements login.Replication.
-func (r *Replica) Confirm(context.Context, mbox.Server, []mbox.Stored) (bool, error) {
+func (r *Replica) Confirm(_ context.Context, _ mbox.Server, stored []mbox.Stored) (bool, error) {
+	r.last.Store(&stored)
+	if r.is(Absent) && len(stored) > 0 && stored[0].IsChange() {
+		return true, nil
+	}
 	if r.is(Late) || r.is(Absent) {
 		return false, errors.New("not confirmed")
 	}
