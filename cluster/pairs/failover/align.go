@@ -12,6 +12,7 @@ import (
 	"murder/cluster/pairs/failover/decide"
 	"murder/cluster/pairs/pairjob"
 	"murder/cluster/pairs/replication"
+	"murder/cluster/pairs/syncrep"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -32,7 +33,11 @@ func (s *Service) compare(ctx context.Context, backend, replica mbox.Server) (a 
 	if !v.Standby(replica) {
 		return decide.Aligned(names), point, nil
 	}
-	a, err = s.confirm(ctx, replica, decide.Align(v, backend, names, point.Index))
+	draft := decide.Align(v, backend, names, point.Index)
+	if syncrep.HasAllChanges(v, backend) && !point.RolledBack {
+		draft.TrustFolders()
+	}
+	a, err = s.confirm(ctx, replica, draft)
 	return a, point, err
 }
 

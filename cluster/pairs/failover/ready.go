@@ -47,7 +47,7 @@ func (s *Service) examineReplica(ctx context.Context, p *failoverPlan) (err erro
 	if p.aligned, p.point, err = s.compare(ctx, p.Backend, replica); err != nil {
 		return err
 	}
-	p.Records = decide.SortRecords(p.v, p.Backend, p.aligned.Has)
+	p.Records = sortRecords(p.v, p.Backend, p.point, p.aligned.Has, p.aligned.Doubted())
 	p.Ready, err = s.testReplica(ctx, replica, p.Records.Present, p.aligned)
 	return err
 }

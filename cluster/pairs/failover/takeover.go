@@ -8,11 +8,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"murder/cluster/admin/names"
 	"murder/cluster/backends"
 	"murder/cluster/consensus/lineage"
 	"murder/cluster/pairs/failover/decide"
 	"murder/cluster/pairs/pairjob"
 	"murder/cluster/pairs/replication"
+	"murder/cluster/pairs/syncrep"
 	"murder/cluster/service/jobs"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -71,11 +73,15 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p pairjob.Par
 	}
 
 	v := s.host.State()
-	records := decide.SortRecords(v, p.Backend, has)
+	point, err := replication.Verified(ctx, v, &s.admin, p.Backend, p.Replica)
+	if err != nil {
+		return 0, 0, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+	}
+	records := sortRecords(v, p.Backend, point, has, setAside(s.admin.Namespace(), has))
 	if err := pairjob.Write(ctx, s.host, mbox.Remove, records.Dropped); err != nil {
 		return 0, 0, err
 	}
-	unusable, err := s.takeOver(ctx, v, p, records.Present)
+	unusable, err := s.takeOver(ctx, v, p, point, records.Present)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -102,17 +108,32 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p pairjob.Par
 	return len(records.Present) - len(unusable), len(lacking), s.inheritLeftovers(ctx, p.Backend, p.Replica, has)
 }
 
+// sortRecords is for a replica that has some names, and has had the doubted ones.
+func sortRecords(v *fsm.View, backend mbox.Server, point replication.Point, has map[mbox.Name]bool, doubted []string) decide.Records {
+	records := decide.SortRecords(v, backend, has)
+	if syncrep.HasAllChanges(v, backend) && !point.RolledBack {
+		records.DropUnacknowledged(lineage.Read(v, point.Index), doubted)
+	}
+	return records
+}
+
+// setAside returns the former names of the mailboxes that a failover has set aside and kept.
+func setAside(ns mbox.Namespace, has map[mbox.Name]bool) (former []string) {
+	for name := range has {
+		if kept, ok := names.AsCopy(ns, name); ok && cyrussync.IsSetAside(ns, name) {
+			former = append(former, string(kept.Original))
+		}
+	}
+	return former
+}
+
 // takeOver prepares each user's folders on the replica, and then points their records there. It returns those that Cyrus refuses.
-func (s *Service) takeOver(ctx context.Context, v *fsm.View, p pairjob.Params, records []mbox.Entry) (unusable []mbox.Entry, err error) {
+func (s *Service) takeOver(ctx context.Context, v *fsm.View, p pairjob.Params, point replication.Point, records []mbox.Entry) (unusable []mbox.Entry, err error) {
 	queue := newUserQueue(records)
 	s.queues.Store(p.Backend, queue)
 	defer s.queues.CompareAndDelete(p.Backend, queue)
 
 	attempt, err := s.beginTakeover(ctx, v, p)
-	if err != nil {
-		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
-	}
-	point, err := replication.Verified(ctx, v, &s.admin, p.Backend, p.Replica)
 	if err != nil {
 		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 	}

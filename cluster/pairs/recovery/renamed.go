@@ -98,6 +98,10 @@ func (w *worker) awaitSecondCopy(ctx context.Context, folders []cyrusadmin.Folde
 // Unlike superseded, it needs no note of the failover. A user who was on another backend then has none, but the old backend
 // can have a copy from a move.
 func (w *worker) keptUnderNewName(ctx context.Context, folders []cyrusadmin.Folder) (bool, error) {
+	if !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return f.LastUID > 0 }) { // as after an unacknowledged CREATE
+		return true, nil
+	}
+
 	p, name, err := w.presentName(ctx, folders[0])
 	if p == nil {
 		return false, err

@@ -48,6 +48,14 @@ func storedVerdict(v *fsm.View, backend mbox.Server, seal int64) *supervisor.Ver
 	return nil
 }
 
+// HasAllChanges reports whether a backend's replica has every acknowledged change, and not only mail. That is final once the
+// backend is fenced.
+func HasAllChanges(v *fsm.View, backend mbox.Server) bool {
+	record, _ := v.Protection(backend)
+	verdict := storedVerdict(v, backend, record.Seal)
+	return v.ClusterVersion() >= fsm.Version8 && record.Status == fsm.ProtectionIn && (record.Seal == 0 || verdict != nil && verdict.Safe)
+}
+
 // Seal returns the final verdict on a backend that has just been fenced, and stores it. It returns nil if there is no record.
 func (s *Service) Seal(ctx context.Context, backend mbox.Server) (*supervisor.Verdict, error) {
 	v := s.host.State()

@@ -41,6 +41,7 @@ type Draft struct {
 	names   []mbox.Name
 	created map[mbox.Name]int64 // see judge
 	reused  map[mbox.Name]reuse
+	trusted map[mbox.Name]mbox.ACL // see TrustFolders
 }
 
 // Align judges the names of a server that has a backend's changes up to a log index. That can be the backend itself, after a restore.
@@ -53,7 +54,7 @@ func Align(v *fsm.View, backend mbox.Server, names []mbox.Name, since uint64) Dr
 
 // ToRead returns the mailboxes whose states Confirm needs.
 func (d Draft) ToRead() []mbox.Name {
-	names := slices.Collect(maps.Keys(d.created))
+	names := slices.AppendSeq(slices.Collect(maps.Keys(d.created)), maps.Keys(d.trusted))
 	for name, r := range d.reused {
 		names = append(append(names, name), r.earlier...)
 	}
@@ -75,6 +76,9 @@ func (d Draft) Confirm(states []cyrusadmin.Folder) Alignment {
 
 	for name, f := range folders {
 		if r, doubted := d.reused[name]; doubted && r.proves(name, folders) {
+			delete(d.Aside, name)
+		}
+		if acl, trusted := d.trusted[name]; trusted && acl == f.ACL {
 			delete(d.Aside, name)
 		}
 		// The replica may have an older namesake of a new mailbox, such as the leftover of a move. Cyrus: mailbox.c, mailbox_create,
