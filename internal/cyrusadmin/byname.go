@@ -24,6 +24,7 @@ func (c *Client) ServerAnnotationsOf(ctx context.Context, user mbox.UserID) (lis
 
 // SetRights changes an entry of an ACL (RFC 4314 section 3.1). Empty rights remove it.
 func (c *Client) SetRights(ctx context.Context, name mbox.Name, identifier, rights string) error {
+	c.NoteChange(ctx, mbox.ChangeMailbox, name)
 	ext, err := c.external(name)
 	if err != nil {
 		return err
@@ -43,6 +44,7 @@ func (c *Client) RemoveQuota(ctx context.Context, root mbox.Name) error {
 	if q, err := c.QuotaLimits(ctx, root); err != nil || q.Root == "" {
 		return err
 	}
+	c.NoteChange(ctx, mbox.ChangeQuota, root)
 	return c.sync(ctx, syncCommand("SYNCAPPLY UNQUOTA %s", quote(root)), nil)
 }
 

@@ -90,6 +90,7 @@ func (c *Client) CreateOn(ctx context.Context, name mbox.Name, partition string)
 }
 
 func (c *Client) create(ctx context.Context, name mbox.Name, parameters string) error {
+	c.NoteChange(ctx, mbox.ChangeMailbox, name)
 	ext, err := c.external(name)
 	if err != nil {
 		return err

@@ -163,6 +163,7 @@ func (c *Client) LocalRemove(ctx context.Context, f Folder) error {
 // RemoveInUse deletes a mailbox as a client would, so delete_mode applies and replication repeats it. An inbox takes the
 // user's folders with it. Even an administrator needs the right x for that (mboxlist.c, mboxlist_deletemailbox).
 func (c *Client) RemoveInUse(ctx context.Context, f Folder) error {
+	c.NoteChange(ctx, mbox.ChangeMailbox, f.Name)
 	ext, err := c.external(f.Name)
 	if err != nil {
 		return err

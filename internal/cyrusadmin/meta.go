@@ -48,30 +48,19 @@ func readSeen(d *dlist) (s Seen, err error) {
 
 // SeenBy calls each for every seen state that the users have on the backend.
 func (c *Client) SeenBy(ctx context.Context, users []mbox.UserID, each func(mbox.UserID, Seen)) error {
-	// Otherwise Cyrus creates a script database for each user. Cyrus: sync_support.c, user_meta.
-	if err := c.enableSieveFolders(ctx); err != nil {
-		return err
+	var requests []string
+	for _, user := range users {
+		requests = append(requests, "META "+string(quote(user)))
 	}
-	in := bufio.NewReader(nil)
-	batch := imapclient.Batch{Window: 100, IdleTimeout: syncTimeout, Untagged: func(i int, r *imapclient.Response) error {
-		return readSyncResponse(in, r, func(kind string, d *dlist) error {
-			if kind != "SEEN" {
-				return nil
-			}
-			s, err := readSeen(d)
-			if err == nil {
-				each(users[i], s)
-			}
-			return err
-		})
-	}}
-	return c.conn.StreamBatch(ctx, batch, func(send func(*imapclient.Command) error) error {
-		for _, user := range users {
-			if err := send(syncCommand("SYNCGET META %s", quote(user))); err != nil {
-				return err
-			}
+	return c.getEach(ctx, requests, func(i int, kind string, d *dlist) error {
+		if kind != "SEEN" {
+			return nil
 		}
-		return nil
+		s, err := readSeen(d)
+		if err == nil {
+			each(users[i], s)
+		}
+		return err
 	})
 }
 
@@ -80,11 +69,16 @@ var ErrTooLong = errors.New("the seen state is too long for Cyrus's replication"
 
 // SetSeen replaces a user's seen state of one mailbox.
 func (c *Client) SetSeen(ctx context.Context, user mbox.UserID, s Seen) error {
+	c.NoteChange(ctx, mbox.ChangeUser, c.ns.Inbox(user))
 	if len(s.UIDs) >= maxQuoted {
 		return ErrTooLong
 	}
-	return c.sync(ctx, syncCommand("SYNCAPPLY SEEN %%(USERID %s UNIQUEID %s LASTREAD %d LASTUID %d LASTCHANGE %d SEENUIDS %s)",
-		quote(user), quote(s.UniqueID), s.LastRead, s.LastUID, s.LastChange, quote(s.UIDs)), nil)
+	return c.sync(ctx, syncCommand("%s", seenCommand(user, s)), nil)
+}
+
+func seenCommand(user mbox.UserID, s Seen) string {
+	return fmt.Sprintf("SYNCAPPLY SEEN %%(USERID %s UNIQUEID %s LASTREAD %d LASTUID %d LASTCHANGE %d SEENUIDS %s)",
+		quote(user), quote(s.UniqueID), s.LastRead, s.LastUID, s.LastChange, quote(s.UIDs))
 }
 
 // Meta is what belongs to a user and not to a folder.
@@ -213,12 +207,14 @@ func (c *Client) ScriptText(ctx context.Context, inbox mbox.Name, m Meta, name s
 
 // PutScript stores and compiles a script on a backend without #sieve mailboxes.
 func (c *Client) PutScript(ctx context.Context, user mbox.UserID, name, text string) error {
+	c.NoteChange(ctx, mbox.ChangeUser, c.ns.Inbox(user))
 	return c.sync(ctx, syncCommand("SYNCAPPLY SIEVE %%(USERID %s FILENAME %s LAST_UPDATE %d CONTENT %s)",
 		quote(user), quote(name+".script"), time.Now().Unix(), imapwire.AppendLiteral(nil, text)), nil)
 }
 
 // ActivateScript makes a script the user's active one.
 func (c *Client) ActivateScript(ctx context.Context, user mbox.UserID, name string) error {
+	c.NoteChange(ctx, mbox.ChangeUser, c.ns.Inbox(user))
 	return c.sync(ctx, syncCommand("SYNCAPPLY ACTIVATE_SIEVE %%(USERID %s FILENAME %s)", quote(user), quote(name+".bc")), nil)
 }
 
@@ -234,8 +230,13 @@ func (c *Client) MigrateScripts(ctx context.Context, user mbox.UserID) error {
 
 // Annotate sets an annotation of a user's folder, on behalf of any user.
 func (c *Client) Annotate(ctx context.Context, name mbox.Name, a Annotation) error {
-	return c.sync(ctx, syncCommand("SYNCAPPLY ANNOTATION %%(MBOXNAME %s ENTRY %s USERID %s VALUE %s)",
-		quote(name), quote(a.Entry), quote(a.UserID), imapwire.AppendLiteral(nil, a.Value)), nil)
+	c.NoteChange(ctx, mbox.ChangeMailbox, name)
+	return c.sync(ctx, syncCommand("%s", annotationCommand(name, a)), nil)
+}
+
+func annotationCommand(name mbox.Name, a Annotation) string {
+	return fmt.Sprintf("SYNCAPPLY ANNOTATION %%(MBOXNAME %s ENTRY %s USERID %s VALUE %s)",
+		quote(name), quote(a.Entry), quote(a.UserID), imapwire.AppendLiteral(nil, a.Value))
 }
 
 // Quota is the limits of a quota root.
@@ -247,26 +248,32 @@ type Quota struct {
 // QuotaLimits returns the limits of a quota root. Root is empty if there is none.
 func (c *Client) QuotaLimits(ctx context.Context, root mbox.Name) (q Quota, err error) {
 	err = c.sync(ctx, syncCommand("SYNCGET QUOTA %s", quote(root)), func(kind string, d *dlist) error {
-		if kind != "QUOTA" {
-			return nil
+		if kind == "QUOTA" {
+			q, err = readQuota(d)
 		}
-		return d.pairs(func(key string) error {
-			switch key {
-			case "ROOT":
-				return str(d, &q.Root)
-			case "MODSEQ":
-				return d.skip()
-			}
-			limit, err := d.copyPair(nil, key)
-			q.Limits += string(limit)
-			return err
-		})
+		return err
+	})
+	return q, err
+}
+
+func readQuota(d *dlist) (q Quota, err error) {
+	err = d.pairs(func(key string) error {
+		switch key {
+		case "ROOT":
+			return str(d, &q.Root)
+		case "MODSEQ":
+			return d.skip()
+		}
+		limit, err := d.copyPair(nil, key)
+		q.Limits += string(limit)
+		return err
 	})
 	return q, err
 }
 
 // SetQuotaLimits creates or changes a quota root.
 func (c *Client) SetQuotaLimits(ctx context.Context, q Quota) error {
+	c.NoteChange(ctx, mbox.ChangeQuota, q.Root)
 	return c.sync(ctx, syncCommand("%s", quotaCommand(q)), nil)
 }
 

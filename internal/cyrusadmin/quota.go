@@ -113,6 +113,7 @@ func parseStorage(text string) (Storage, error) {
 // SetStorage sets the storage limit of a mailbox, and returns the quota that applied before. It repeats the root's other
 // limits, because SETQUOTA removes those that it does not name (RFC 9208 section 4.1.3).
 func (c *Client) SetStorage(ctx context.Context, name mbox.Name, limit int64) (Storage, error) {
+	c.NoteChange(ctx, mbox.ChangeQuota, name)
 	before, err := c.Storage(ctx, name)
 	if err != nil || !before.Own && limit == Unlimited { // an empty root would exempt the mailbox from the one above it
 		return before, err

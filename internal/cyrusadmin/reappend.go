@@ -69,6 +69,7 @@ func (c *Client) CanReappend() bool { return c.HasSieveFolders() }
 //
 // Neither APPEND nor SYNCRESTORE has such a condition.
 func (c *Client) Reappend(ctx context.Context, f Folder, records []Record, modSeq uint64, now time.Time) error {
+	c.NoteChange(ctx, "", f.Name)
 	records = slices.Clone(records)
 	for i, r := range records {
 		records[i].Flags = slices.DeleteFunc(slices.Clone(r.Flags), func(flag string) bool { return flag == flagExpunged || flag == `\Deleted` })

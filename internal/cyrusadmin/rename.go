@@ -14,6 +14,8 @@ import (
 
 // Rename renames a mailbox as a client would, so the backend updates the map. Cyrus refuses a name that exists.
 func (c *Client) Rename(ctx context.Context, from, to mbox.Name) error {
+	c.NoteChange(ctx, mbox.ChangeMailbox, from)
+	c.NoteChange(ctx, "", to) // as mail, because a replica that is newer than a deletion has no copy to rename
 	if len(from) == SafeNameLen && !c.ns.IsDeleted(from) {
 		return c.renameLongest(ctx, from, to)
 	}

@@ -9,6 +9,7 @@ import (
 // Subscribe adds a subscription, or removes it. Neither the user nor the mailbox need exist. Cyrus: sync_support.c,
 // sync_apply_changesub.
 func (c *Client) Subscribe(ctx context.Context, user mbox.UserID, name mbox.Name, add bool) error {
+	c.NoteChange(ctx, mbox.ChangeUser, c.ns.Inbox(user))
 	verb := "UNSUB"
 	if add {
 		verb = "SUB"

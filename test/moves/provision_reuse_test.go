@@ -103,7 +103,7 @@ func (s reuseSite) wantFurnished(t *testing.T, user string, want bool) {
 			found += scripts + s.as(t, n, user, `LSUB "" *`, `LIST (SUBSCRIBED) "" *`, "GETQUOTAROOT INBOX", "GETMETADATA INBOX /private/comment")
 			marks = append(marks, "filter", " 777)", "on-inbox")
 		}
-		if n == s.be1 || !want { // Cyrus's replica can drop a renamed user's subscriptions
+		if n != s.other || !want {
 			marks = append(marks, "Diary")
 		}
 

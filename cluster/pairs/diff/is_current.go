@@ -17,7 +17,7 @@ func HasMail(now, earlier Copies) bool {
 // modseq, such as flags and expunges. One with later UIDs passes too, unless it has forked.
 //
 // It does not show that a mailbox's deletion has arrived, nor what is stored outside mailboxes: subscriptions, quotas, and the
-// seen state of other users than the owner.
+// seen state of other users than the owner. Scopes lists those.
 func HasChanges(now, earlier Copies) bool {
 	if now.Backend.Identity != earlier.Want.Identity { // the name has a new mailbox, of which the earlier reading says nothing
 		earlier = now

@@ -221,6 +221,7 @@ func (c *session) receive(client io.Writer, replica *csync.Replica) error {
 		}
 		c.recordResult(accepted, refused)
 		c.suspectRefused(refused)
+		c.keepSubscriptions(accepted)
 		c.lookup.received(buf[:n])
 
 		if uploads(refused) && c.dialogue.refused().isMalformed() {

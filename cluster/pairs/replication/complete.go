@@ -27,7 +27,7 @@ type completion struct {
 	backend, replica mbox.Server
 	comparison       diff.Comparison
 	beforeLargeCopy  func() error
-	unsettled        map[mbox.Name]mbox.Name // see Inspector
+	quotaRoots       map[mbox.Name]bool // of the mailboxes on either server
 	// The mailboxes that could not be copied: those whose user's inbox is elsewhere, those that the backend cannot open,
 	// and the others.
 	orphans, unreadable, left []mbox.Name
@@ -35,7 +35,7 @@ type completion struct {
 
 func (i *Inspector) newCompletion(barrier func(context.Context) error, beforeLargeCopy func() error) *completion {
 	c := &completion{Monitor: i.monitor, reader: i.monitor.newReader(), backend: i.backend, replica: i.replica,
-		beforeLargeCopy: beforeLargeCopy, unsettled: i.unsettled}
+		beforeLargeCopy: beforeLargeCopy, quotaRoots: map[mbox.Name]bool{}}
 	c.comparison = diff.Comparison{Test: diff.HasChanges, Read: c.readBoth, Wait: barrier}
 	return c
 }
@@ -78,6 +78,10 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s; it may have others with their names or unique IDs: "+
 			"see docs/runbooks/failover.md#if-a-name-was-reused", supervisor.NamesOf(c.left).First)
 	}
+	if err := c.copySettings(ctx, !i.hasReaders.Load()); err != nil {
+		return err
+	}
+	i.hasReaders.Store(true)
 	if err := i.awaitFiles(ctx, began); err != nil {
 		return err
 	}
@@ -121,15 +125,6 @@ func (c *completion) complete(ctx context.Context, names []mbox.Name) error {
 			return err
 		}
 	}
-
-	for _, name := range names {
-		if quotaRoot, isNew := c.unsettled[name]; isNew && !slices.Contains(c.left, name) {
-			if err := c.copySettings(ctx, name, quotaRoot); err != nil {
-				return err
-			}
-			delete(c.unsettled, name)
-		}
-	}
 	return nil
 }
 
@@ -154,6 +149,9 @@ func (c *completion) readBoth(ctx context.Context, names []mbox.Name) (atBackend
 	}
 	if atReplica, err = c.positions(ctx, c.replica, names); err != nil {
 		return nil, nil, &serverError{c.replica, err}
+	}
+	for _, name := range names {
+		c.quotaRoots[atBackend[name].QuotaRoot], c.quotaRoots[atReplica[name].QuotaRoot] = true, true
 	}
 
 	if err := c.checkOmitted(ctx, c.backend, c.omitted(c.backend, names, atBackend), atReplica, nil); err != nil {
@@ -214,12 +212,6 @@ func (c *completion) deletedOnReplica(ctx context.Context, behind diff.Differenc
 
 func (c *completion) copy(ctx context.Context, behind diff.Differences, names []mbox.Name) error {
 	c.host.Log.Info("copying mailboxes that the replica lacks", "backend", c.backend, "first", names[0], "count", len(names))
-	for _, name := range names {
-		if s := behind[name]; s.Replica.Identity == "" {
-			c.unsettled[name] = s.Want.QuotaRoot
-		}
-	}
-
 	if w := c.watchers.Of(c.backend); w != nil {
 		w.files.copied.Store(c.host.Now().Unix())
 	}
@@ -231,20 +223,12 @@ func (c *completion) copy(ctx context.Context, behind diff.Differences, names []
 	return err
 }
 
-// copySettings adds what does not come with a new mailbox.
-func (c *completion) copySettings(ctx context.Context, name, quotaRoot mbox.Name) error {
-	ctx, cancel := context.WithTimeout(ctx, roundLimit)
-	defer cancel()
+// copySettings adds what is stored outside mailboxes. See diff.Scopes for everyone.
+func (c *completion) copySettings(ctx context.Context, everyone bool) error {
 	backend, replica := c.clients[c.backend], c.clients[c.replica]
-
-	if quotaRoot == name {
-		if err := cyrusadmin.ReplicateQuota(ctx, backend, replica, name); err != nil {
-			return fmt.Errorf("copying the quota of %s: %w", name, err)
-		}
-	}
-	if user, _ := backend.Namespace().Owner(name); name.IsInbox() {
-		if err := cyrusadmin.CopySubscriptions(ctx, backend, replica, user); err != nil {
-			return fmt.Errorf("copying the subscriptions of %s: %w", user, err)
+	for _, scopes := range diff.Scopes(c.host.State(), backend.Namespace(), c.backend, c.quotaRoots, everyone) {
+		if err := cyrusadmin.CopySettings(ctx, backend, replica, scopes); err != nil {
+			return fmt.Errorf("copying quotas, subscriptions and seen state: %w", err)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"murder/cluster/admin"
@@ -27,13 +28,14 @@ type Inspector struct {
 	fault  error // lasts until the next Complete
 
 	// Complete keeps these from one call to the next.
-	blocked   []mbox.Name             // it could not copy them
-	unsettled map[mbox.Name]mbox.Name // copied without their settings, with their quota roots
+	blocked []mbox.Name // it could not copy them
+	// hasReaders is set once it has compared the seen state of all the site's users, until the replica may have lost data.
+	hasReaders atomic.Bool
 }
 
 // Inspect returns an Inspector, which the caller must close.
 func (m *Monitor) Inspect(backend, replica mbox.Server) *Inspector {
-	return &Inspector{monitor: m, backend: backend, replica: replica, unsettled: map[mbox.Name]mbox.Name{}}
+	return &Inspector{monitor: m, backend: backend, replica: replica}
 }
 
 // Fault returns why the replica may have lost mail since the last Complete began, or nil.
@@ -120,6 +122,10 @@ func (i *Inspector) away(err error) error {
 
 // reconnect forgets earlier faults.
 func (i *Inspector) reconnect(ctx context.Context) error {
+	if i.hasReaders.Load() && i.checkConnection(ctx) != nil {
+		i.hasReaders.Store(false)
+	}
+
 	client, err := i.monitor.admin.Dial(ctx, i.replica)
 	if err != nil {
 		return i.away(err)
