@@ -45,6 +45,8 @@ type Registry struct {
 	Disks  *Disks
 	// CheckRestored, if it is set while the node is being opened, is the test of Admin.Verified.
 	CheckRestored func(context.Context, mbox.Server) error
+	// Replicate, likewise, is the wait of Admin.Replicate.
+	Replicate func(context.Context, mbox.Server, []mbox.Stored) error
 
 	host      *service.Host
 	migrating func(*fsm.View) bool

@@ -21,7 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":                     39,
-	"cluster/backends":            62,
+	"cluster/backends":            64,
 	"cluster/backup":              19,
 	"cluster/moves/balance":       10,
 	"cluster/members/bootstrap":   8,
@@ -55,7 +55,7 @@ var doors = map[string]int{
 	"cluster/migration":           23,
 	"cluster/pairs/relay":         29,
 	"cluster/pairs/switchover":    11,
-	"cluster/pairs/diff":          19,
+	"cluster/pairs/diff":          20,
 	"cluster/pairs/zone":          10,
 	"cluster/moves/move":          30,
 	"cluster/operator":            24,
@@ -76,7 +76,7 @@ var doors = map[string]int{
 	"cluster/users/privileged":    4,
 	"cluster/users/userlock":      6,
 	"cluster/mailboxes/undelete":  6,
-	"cluster/mailboxes/provision": 21,
+	"cluster/mailboxes/provision": 22,
 	"cluster/backends/mtawait":    7,
 	"cluster/pairs/syncrep":       27,
 	"cluster/users/userstatus":    9,

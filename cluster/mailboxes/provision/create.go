@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -21,6 +22,26 @@ type CreateRequest struct {
 	ReuseName bool   `json:"reuse_name,omitempty"` // even if a deleted user of that name could be restored
 	SameUser  bool   `json:"same_user,omitempty"`  // only the inbox is replaced: the name keeps its rights
 	Line      int    `json:"line,omitempty"`       // in the operator's file, for error messages
+	NoWait    bool   `json:"no_wait,omitempty"`    // for the replica: the caller sends AwaitCreated after the last of a list
+}
+
+func (s *Service) serveCreate(ctx context.Context, req CreateRequest) (QuotaReport, error) {
+	if req.NoWait {
+		return s.create(ctx, req)
+	}
+	return backends.Replicated(&s.admin, s.create)(ctx, req)
+}
+
+// AwaitRequest has CreatePlan.Synchronous.
+type AwaitRequest struct {
+	Backends []mbox.Server `json:"backends"`
+}
+
+func (s *Service) awaitCreated(ctx context.Context, req AwaitRequest) (_ admin.None, err error) {
+	for _, server := range req.Backends {
+		err = cmp.Or(err, s.admin.Replicate(ctx, server))
+	}
+	return admin.None{}, err
 }
 
 // create makes one mailbox, so that each has its own audit record. A request that is not from a plan may lack its parents.
@@ -122,7 +143,7 @@ func (s *Service) createOn(ctx context.Context, d directory, server mbox.Server,
 		return nil, err
 	}
 
-	notes, err := s.clearForReuse(ctx, releases)
+	notes, err := backends.Replicated(&s.admin, s.clearForReuse)(ctx, releases) // on any backend, so also with NoWait
 	if err != nil {
 		return nil, err
 	}
@@ -180,6 +201,7 @@ func createMailbox(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) er
 // autocreate logs in as a new user. Cyrus applies its autocreate options, such as the default folders, only if the inbox is
 // missing at a login (imapd.c, autocreate_inbox).
 func autocreate(ctx context.Context, c *cyrusadmin.Client, inbox mbox.Name) (created bool, err error) {
+	c.NoteChange(ctx, mbox.ChangeMailbox, inbox)
 	user, _ := c.Namespace().Owner(inbox)
 	if session, err := c.AsUser(ctx, user); err == nil { // a user who cannot log in still needs the inbox
 		session.Close()

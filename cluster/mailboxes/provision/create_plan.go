@@ -10,6 +10,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/admin/names"
 	"murder/cluster/peer/outcome"
+	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/internal/placement"
 	"murder/internal/userlist"
@@ -27,6 +28,8 @@ type CreateList struct {
 type CreatePlan struct {
 	Mailboxes []CreateRequest `json:"mailboxes"`
 	Notes     []string        `json:"notes,omitempty"`
+	// Synchronous are those of their backends whose replicas must be waited for.
+	Synchronous []mbox.Server `json:"synchronous,omitempty"`
 }
 
 // previewCreate checks every entry, and changes nothing.
@@ -40,6 +43,11 @@ func (s *Service) previewCreate(ctx context.Context, list CreateList) (CreatePla
 		return CreatePlan{}, err
 	}
 
+	for _, m := range plan.Mailboxes {
+		if server := mbox.Server(m.Backend); d.SyncMode(server) != fsm.SyncOff && !slices.Contains(plan.Synchronous, server) {
+			plan.Synchronous = append(plan.Synchronous, server)
+		}
+	}
 	_, notes, err := s.planReuse(ctx, d, plan.Mailboxes...)
 	plan.Notes = append(plan.Notes, notes...)
 	return plan, err

@@ -54,7 +54,9 @@ func (s *Service) delete(ctx context.Context, req DeleteRequest) (ChangeReport, 
 	}
 
 	var untested error
-	r.Undoable, untested = s.delaysDeletion(ctx, r.Server, t.folders[0].Partition)
+	cyrusadmin.Track(ctx, func(ctx context.Context) { // separately, so that a plan does not wait for the replica
+		r.Undoable, untested = s.delaysDeletion(ctx, r.Server, t.folders[0].Partition)
+	})
 	if r.Undoable || untested != nil {
 		if err := t.checkDeletedNames(ctx, d); err != nil {
 			return ChangeReport{}, err

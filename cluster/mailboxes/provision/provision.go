@@ -34,8 +34,6 @@ type Config struct {
 	Placement func() *placement.Config
 	// Account looks up a user in a frontend's sources. It fails only if they are unavailable.
 	Account func(context.Context, mbox.UserID) (Account, error)
-	// Replicate keeps a synchronous pair from counting as protected while its replica lacks changes to these mailboxes.
-	Replicate func(context.Context, mbox.Server, []mbox.Name) error
 	// AppPasswords returns this node's file of app passwords, and the labels that a user has in it.
 	AppPasswords func(mbox.UserID) (file string, labels []string)
 	// AppDatabases returns this node's SQL sources in which a user has app passwords.

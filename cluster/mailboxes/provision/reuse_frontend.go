@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -49,8 +50,12 @@ func (s *Service) requestRelease(ctx context.Context, c nameChange) error {
 	return err
 }
 
-// serveRelease handles one name at a time. A client's parallel logins all request the same, and SharesFiles must not overlap.
 func (s *Service) serveRelease(ctx context.Context, peer identity.Member, c nameChange) (service.None, error) {
+	return backends.Replicated(&s.admin, func(ctx context.Context, c nameChange) (service.None, error) { return s.releaseFor(ctx, peer, c) })(ctx, c)
+}
+
+// releaseFor handles one name at a time. A client's parallel logins all request the same, and SharesFiles must not overlap.
+func (s *Service) releaseFor(ctx context.Context, peer identity.Member, c nameChange) (service.None, error) {
 	select {
 	case s.releasing <- struct{}{}:
 		defer func() { <-s.releasing }()

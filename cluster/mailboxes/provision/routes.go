@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/peer/outcome"
 )
 
@@ -15,6 +16,8 @@ var (
 		Timeout: changeTimeout, ReadOnly: true, MaxBody: 16 << 20, Summary: "Check a list of new users or mailboxes, and choose their backends. On a coordinator."}
 	Create = admin.Endpoint[CreateRequest, QuotaReport]{Method: "POST", Path: "/v1/mailboxes/create", Access: admin.AccessAdmin,
 		Timeout: changeTimeout, Event: "created", Summary: "Create a user or mailbox, with an optional quota. On a coordinator."}
+	AwaitCreated = admin.Endpoint[AwaitRequest, admin.None]{Method: "POST", Path: "/v1/mailboxes/create/await", Access: admin.AccessAdmin,
+		Timeout: changeTimeout, ReadOnly: true, Summary: "Wait for the replicas of a plan's `synchronous` backends, after requests with `no_wait`. On a coordinator."}
 	Rename = admin.Endpoint[RenameRequest, ChangeReport]{Method: "POST", Path: "/v1/mailboxes/rename", Access: admin.AccessAdmin,
 		Timeout: changeTimeout, Event: "renamed", Summary: "Plan or apply the rename of a user or mailbox. On a coordinator."}
 	Delete = admin.Endpoint[DeleteRequest, ChangeReport]{Method: "POST", Path: "/v1/mailboxes/delete", Access: admin.AccessAdmin,
@@ -32,9 +35,10 @@ var (
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
 		PlanCreate.Handle(s.previewCreate),
-		Create.Handle(s.create),
-		Rename.Handle(s.rename),
-		Delete.Handle(s.delete),
+		Create.Handle(s.serveCreate),
+		AwaitCreated.Handle(s.awaitCreated),
+		Rename.Handle(backends.Replicated(&s.admin, s.rename)),
+		Delete.Handle(backends.Replicated(&s.admin, s.delete)),
 		GetQuota.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (QuotaReport, error) {
 			return s.Quota(ctx, QuotaRequest{Name: r.URL.Query().Get("name"), Shared: r.URL.Query().Has("shared")})
 		}),
@@ -42,8 +46,8 @@ func Routes(s *Service) []admin.Route {
 			if req.Limit == "" {
 				return QuotaReport{}, outcome.Refuse("a limit is required, such as 2G or none")
 			}
-			return s.Quota(ctx, req)
+			return backends.Replicated(&s.admin, s.Quota)(ctx, req)
 		}),
-		Unexpunge.Handle(s.unexpunge),
+		Unexpunge.Handle(backends.Replicated(&s.admin, s.unexpunge)),
 	}
 }

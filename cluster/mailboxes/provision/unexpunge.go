@@ -176,32 +176,27 @@ func quotaObstacle(ctx context.Context, c *cyrusadmin.Client, folders []unexpung
 }
 
 func (s *Service) applyUnexpunge(ctx context.Context, plan *unexpunge.Plan, r *UnexpungeReport) error {
-	var written []mbox.Name // also if the response was lost
+	written := false // also if the response was lost
 	done, err := plan.Apply(ctx, func(name mbox.Name) error {
 		d, err := s.latest(ctx)
 		if err != nil {
 			return err
 		}
-		written = append(written, name)
+		written = true
 		return d.checkInService(r.Server, name)
 	})
 	r.describe(plan, done)
 	r.Applied = err == nil
 
-	var replicaErr error
-	if len(written) > 0 {
+	if written {
 		ctx, cancel := uninterrupted(ctx)
 		defer cancel()
-		replicaErr = s.cfg.Replicate(ctx, r.Server, slices.Compact(written))
 		err = cmp.Or(err, s.cfg.Backends.Disks.Flush(ctx, r.Server))
 	}
 
-	switch {
-	case err != nil:
+	if err != nil {
 		return &admin.Error{Code: http.StatusBadGateway, Hint: "repeat it to continue; nothing is restored twice",
 			Message: fmt.Sprintf("the restore on %s stopped after %s: %v", r.Server, admin.Count(r.Messages, "message"), err)}
-	case replicaErr != nil:
-		return fmt.Errorf("the messages are back on %s, but its replica may lack them: %w", r.Server, replicaErr)
 	}
 	return nil
 }

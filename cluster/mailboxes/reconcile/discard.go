@@ -227,6 +227,9 @@ func (d *discarding) delete(ctx context.Context, deletion cyrussync.Deletion, by
 	if err := d.rememberOrigin(ctx, deletion); err != nil {
 		return err
 	}
+	if !d.view.Standby(d.server) {
+		d.client.NoteChange(ctx, mbox.ChangeMailbox, deletion.Root)
+	}
 	if err := d.deleteCopy(ctx, deletion); err != nil {
 		return err
 	}

@@ -217,7 +217,7 @@ func Routes(s *Service) []admin.Route {
 			return s.Round(ctx, mbox.Server(req.Server))
 		}),
 		Copies.Handle(s.copies),
-		Discard.Handle(s.discard),
+		Discard.Handle(backends.Replicated(&s.admin, s.discard)),
 	}
 }
 

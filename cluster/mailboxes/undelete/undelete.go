@@ -3,7 +3,6 @@
 package undelete
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,21 +45,15 @@ type Folder struct {
 	Deleted time.Time   `json:"deleted"`
 }
 
-// replicator keeps a pair from counting as protected while its replica lacks some mailboxes.
-type replicator interface {
-	Replicate(ctx context.Context, backend mbox.Server, names []mbox.Name) error
-}
-
 // Service undeletes mailboxes. Call Register before the node starts.
 type Service struct {
 	host  *service.Host
 	admin backends.Admin
-	pairs replicator
 }
 
 // Register gives the service its node.
-func (s *Service) Register(h *service.Host, registry *backends.Registry, pairs replicator) {
-	s.host, s.admin, s.pairs = h, registry.Admin(backends.ReachInService).Verified(), pairs
+func (s *Service) Register(h *service.Host, registry *backends.Registry) {
+	s.host, s.admin = h, registry.Admin(backends.ReachInService).Verified()
 }
 
 func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
@@ -89,9 +82,7 @@ func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
 		return Report{}, outcome.Refuse("the deleted copies of %s have changed since the plan was made: review the new plan", report.Name)
 	}
 
-	back, renameErr := s.rename(ctx, report.Folders)
-	replicateErr := s.replicate(context.WithoutCancel(ctx), back)
-	if err := cmp.Or(renameErr, replicateErr); err != nil {
+	if err := s.rename(ctx, report.Folders); err != nil {
 		return Report{}, err
 	}
 	report.Applied = true
@@ -119,9 +110,8 @@ func (s *Service) authorize(ctx context.Context, req Request, plan Report) error
 	return nil
 }
 
-// rename continues after a folder that Cyrus refuses, so that one odd folder does not keep back a user's mail. It returns
-// the folders that may be back, also with an error.
-func (s *Service) rename(ctx context.Context, folders []Folder) (back []Folder, _ error) {
+// rename continues after a folder that Cyrus refuses, so that one odd folder does not keep back a user's mail.
+func (s *Service) rename(ctx context.Context, folders []Folder) error {
 	clients := make(map[mbox.Server]*cyrusadmin.Client)
 	var refused []error
 	for i, f := range folders {
@@ -129,7 +119,7 @@ func (s *Service) rename(ctx context.Context, folders []Folder) (back []Folder, 
 		if c == nil {
 			var err error
 			if c, err = s.admin.Dial(ctx, f.Server); err != nil {
-				return back, fmt.Errorf("logging in to %s: %w", f.Server, err)
+				return fmt.Errorf("logging in to %s: %w", f.Server, err)
 			}
 			defer c.Close()
 			clients[f.Server] = c
@@ -137,41 +127,22 @@ func (s *Service) rename(ctx context.Context, folders []Folder) (back []Folder, 
 
 		err := restore(ctx, s.host.State(), c, f)
 		_, isRefusal := errors.AsType[*imapclient.StatusError](err)
-		if !isRefusal {
-			back = append(back, f)
-		}
 		switch {
 		case (f.Name.IsInbox() || len(refused) == len(folders)-1) && blockedByConversations(c, err):
-			return back, outcome.Refuse("%s refuses to restore %s (%v), and keeps the copy. In the storage layout of Cyrus 3.4 or earlier, "+
+			return outcome.Refuse("%s refuses to restore %s (%v), and keeps the copy. In the storage layout of Cyrus 3.4 or earlier, "+
 				"this needs conversations: off; see docs/guides/mailboxes.md#if-an-undelete-needs-conversations-off", f.Server, f.Name, err)
 		case isRefusal && !f.Name.IsInbox():
 			refused = append(refused, fmt.Errorf("%s: %w", f.Name, err))
 		case err != nil:
-			return back, fmt.Errorf("renaming %s on %s, after %d of %d folders: %w; repeat the command to continue",
+			return fmt.Errorf("renaming %s on %s, after %d of %d folders: %w; repeat the command to continue",
 				f.Copy, f.Server, i, len(folders), err)
 		}
 	}
 	if len(refused) > 0 {
-		return back, outcome.Refuse("Cyrus refused %d of %d folders, whose copies are still kept; its log says why. The first: %v",
+		return outcome.Refuse("Cyrus refused %d of %d folders, whose copies are still kept; its log says why. The first: %v",
 			len(refused), len(folders), refused[0])
 	}
-	return back, nil
-}
-
-// replicate waits for synchronous replicas. One that was built after the deletion has no copy of the folders.
-func (s *Service) replicate(ctx context.Context, folders []Folder) error {
-	byServer := make(map[mbox.Server][]mbox.Name)
-	for _, f := range folders {
-		byServer[f.Server] = append(byServer[f.Server], f.Name)
-	}
-
-	var failures []error
-	for server, names := range byServer {
-		if err := s.pairs.Replicate(ctx, server, names); err != nil {
-			failures = append(failures, fmt.Errorf("the folders are back on %s, but its replica may lack them: %w", server, err))
-		}
-	}
-	return errors.Join(failures...)
+	return nil
 }
 
 // blockedByConversations recognizes the refusal of Cyrus's mailbox_rename_copy (mailbox.c), which no retry changes.
@@ -186,5 +157,5 @@ var Undelete = admin.Endpoint[Request, Report]{Method: "POST", Path: "/v1/undele
 
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
-	return []admin.Route{Undelete.Handle(s.undelete)}
+	return []admin.Route{Undelete.Handle(backends.Replicated(&s.admin, s.undelete))}
 }

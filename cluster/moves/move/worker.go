@@ -425,6 +425,12 @@ func (w *worker) finish(ctx context.Context) error {
 		if err := w.awaitReplica(ctx); err != nil {
 			return err
 		}
+		if v := w.host.State(); v.SyncMode(w.To) != fsm.SyncOff && v.Pair(w.To).Replica() != "" && !w.aborting() {
+			// for what XFER has brought besides mailboxes, such as subscriptions
+			if err := w.cfg.Barrier(ctx, w.To, []mbox.Stored{{Mailbox: w.Name, Change: mbox.ChangeMailbox}}); err != nil {
+				return jobs.Postpone(w.settings.RetryDelay, fmt.Errorf("%s%w", waitingForReplica, err))
+			}
+		}
 	}
 	if !w.Name.IsInbox() {
 		if err := w.finishShared(ctx); err != nil || w.Step == StepSuspect {

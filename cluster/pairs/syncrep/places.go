@@ -28,21 +28,17 @@ func (s *Service) Doubt(ctx context.Context, backend mbox.Server, cause string) 
 	return err
 }
 
-// Replicate waits until a synchronous backend's replica has some mailboxes, or else records a doubt. It is for mail that a
-// backend has gained without a frontend.
-func (s *Service) Replicate(ctx context.Context, backend mbox.Server, names []mbox.Name) error {
+// Replicate succeeds when an administrator's changes may be acknowledged. It follows the rules of prefer in both modes, so that
+// an operator can work while the replica is down.
+func (s *Service) Replicate(ctx context.Context, backend mbox.Server, changes []mbox.Stored) error {
 	if s.mode(backend) == fsm.SyncOff {
 		return nil
 	}
 
-	var stored []mbox.Stored
-	for _, name := range names {
-		stored = append(stored, mbox.Stored{Mailbox: name})
-	}
-	if err := s.cfg.Barrier(ctx, backend, stored); err != nil {
-		return s.Doubt(ctx, backend, fmt.Sprintf("%s has not reached its replica: %v", names[0], err))
-	}
-	return nil
+	v := s.host.State()
+	backend = v.CurrentName(backend)
+	_, err := s.pair(backend).acknowledge(ctx, recordOf(v, backend), func() (cause, err error) { return s.await(ctx, backend, changes) })
+	return err
 }
 
 // inRaft is the place that needs a quorum. It reads first, so that only a real change is a write.

@@ -12,6 +12,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/mailboxes/provision"
+	"murder/internal/mbox"
 	"murder/internal/userlist"
 )
 
@@ -101,10 +102,11 @@ func firstLines(lines []string) []string {
 	return append(lines[:maxNamesListed:maxNamesListed], fmt.Sprintf("and %d more; -o json lists all", len(lines)-maxNamesListed))
 }
 
-// createAll stops at the first failure, and prints what it has created until then.
+// createAll stops at the first failure, and prints what it has created until then. A list waits for each replica once.
 func (c *ctl) createAll(cmd *cobra.Command, plan provision.CreatePlan) error {
 	created, reported := []provision.QuotaReport{}, time.Now()
 	for i, m := range plan.Mailboxes {
+		m.NoWait = len(plan.Mailboxes) > 1 && slices.Contains(plan.Synchronous, mbox.Server(m.Backend))
 		report, err := post(c, cmd, provision.Create, m)
 		if err != nil && i == 0 {
 			return err
@@ -112,7 +114,7 @@ func (c *ctl) createAll(cmd *cobra.Command, plan provision.CreatePlan) error {
 		if err != nil {
 			c.planDone(cmd) // the rest is another plan
 			err = fmt.Errorf("stopped after %d of %d; to continue, repeat the command with --skip-existing: %w", i, len(plan.Mailboxes), err)
-			return errors.Join(err, c.show(cmd, created, quotaTable(created...)))
+			return errors.Join(err, c.awaitCreated(cmd, plan), c.show(cmd, created, quotaTable(created...)))
 		}
 
 		created, plan.Notes = append(created, report), append(plan.Notes, report.Notes...)
@@ -122,10 +124,22 @@ func (c *ctl) createAll(cmd *cobra.Command, plan provision.CreatePlan) error {
 		}
 	}
 
+	if err := c.awaitCreated(cmd, plan); err != nil {
+		c.planDone(cmd)
+		return fmt.Errorf("%w; after any failover, repeat the command with --skip-existing, and check the quotas", err)
+	}
+
 	defer printRemarks(cmd, firstLines(slices.Compact(plan.Notes)))
 	t := quotaTable(created...)
 	t.Head[0] = "CREATED"
 	return c.show(cmd, created, t)
+}
+
+func (c *ctl) awaitCreated(cmd *cobra.Command, plan provision.CreatePlan) (err error) {
+	if len(plan.Mailboxes) > 1 && len(plan.Synchronous) > 0 {
+		_, err = post(c, cmd, provision.AwaitCreated, provision.AwaitRequest{Backends: plan.Synchronous})
+	}
+	return err
 }
 
 func printRemarks(cmd *cobra.Command, notes []string) {

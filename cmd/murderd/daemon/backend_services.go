@@ -30,15 +30,15 @@ import (
 // registerBackendServices adds the features that work on backends.
 func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backends.Registry) {
 	registry.SetAdmin(adminSettings(d.cfg, d.network))
-	registry.Disks.SyncWatch = d.syncWatch()
+	registry.Disks.SyncWatch, registry.Replicate = d.syncWatch(), d.syncrep.Replicate
 	if d.cfg.IMAP.ProbeInterval.Never() {
 		registry.Health.StopRoutineProbes()
 	}
 	runner := jobs.New(h, jobs.Config{})
 	d.delegate.Register(h, registry)
 	d.provision.Register(h, provision.Config{Backends: registry, Placement: d.servedPlacement, Account: d.newUserAccount,
-		Replicate: d.syncrep.Replicate, AppPasswords: d.appPasswordsOf, AppDatabases: d.appDatabasesOf, ForgetLogins: d.forgetLogins})
-	d.undeleter.Register(h, registry, &d.syncrep)
+		AppPasswords: d.appPasswordsOf, AppDatabases: d.appDatabasesOf, ForgetLogins: d.forgetLogins})
+	d.undeleter.Register(h, registry)
 	d.checkup.Register(h, checkup.Config{Backends: registry, Frontend: d.checkedFrontend, Logins: d.operations.logins,
 		Replication: d.pairStatus.CheckReplication})
 	d.reconciler.Register(h, reconcile.Config{Backends: registry, Migrating: d.cfg.Migration.Master != "", Doubt: d.syncrep.Doubt,
