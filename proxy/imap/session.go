@@ -121,8 +121,9 @@ type session struct {
 
 	copying atomic.Bool // a COPY in parts is running
 
-	owed map[*conn][]mbox.Stored // changes for which the output waits; by the lock of out (see unreplicated.go)
-	owes atomic.Bool             // there are some
+	owed   map[*conn][]mbox.Stored // changes for which the output waits; by the lock of out (see unreplicated.go)
+	owedAt time.Time               // when the first was noted; likewise
+	owes   atomic.Bool             // there are some
 }
 
 // run serves the client until it leaves, or is parked for the first time.

@@ -3,6 +3,7 @@ package imap
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
@@ -12,8 +13,8 @@ import (
 // the response. From then on the writer only gathers, and confirms all noted changes before it sends anything. So responses stay
 // in order, and pipelined commands share a barrier: the writer is flushed when no such command follows, or when it is full.
 
-// maxOwed limits the entries of one barrier.
-const maxOwed = 100
+// A long pipeline gets a barrier, and its responses so far, at these limits.
+const maxOwed, maxOwedFor = 100, time.Second
 
 // effect is what a command does to the selected mailbox.
 type effect uint8
@@ -111,12 +112,12 @@ func (c *conn) owe(changes ...mbox.Stored) {
 	s := c.s
 	s.out.Lock()
 	defer s.out.Unlock()
-	if s.owed == nil || len(s.owed[c]) >= maxOwed {
+	if s.owed == nil || len(s.owed[c]) >= maxOwed || time.Since(s.owedAt) > maxOwedFor {
 		_ = s.out.flush() // what waits must begin with a whole response; the writer keeps its error
 	}
 
 	if s.owed == nil {
-		s.owed, s.out.gate = map[*conn][]mbox.Stored{}, s.confirmOwed
+		s.owed, s.owedAt, s.out.gate = map[*conn][]mbox.Stored{}, time.Now(), s.confirmOwed
 		s.owes.Store(true)
 	}
 	for _, change := range changes {

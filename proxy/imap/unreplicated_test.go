@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"murder/internal/mbox"
 	"murder/test/kit/safety"
@@ -129,7 +130,7 @@ func TestVerbsWaitAsTheTableSays(t *testing.T) {
 func TestPipelinedChangesShareAWait(t *testing.T) {
 	for command, n := range map[string]int{"STORE 1 +FLAGS (x)": maxPipelined, "SUBSCRIBE Work": 20} {
 		t.Run(command, func(t *testing.T) {
-			p := &replica{}
+			p, began := &replica{}, time.Now()
 			r, d := changeCase{server: "b1", open: "SELECT INBOX"}.start(t, p)
 			var pipeline strings.Builder
 			for i := range n {
@@ -151,11 +152,26 @@ func TestPipelinedChangesShareAWait(t *testing.T) {
 			for i := range n {
 				d.expect(fmt.Sprintf("x%d OK ...", i))
 			}
-			if got := p.takeChanges(); got == "" || strings.Contains(got, ";") {
+			if got := p.takeChanges(); got == "" || strings.Count(got, ";") > int(time.Since(began)/maxOwedFor) {
 				t.Errorf("waited for %q", got)
 			}
 		})
 	}
+}
+
+func TestSlowPipelineGetsResponses(t *testing.T) {
+	p := &replica{of: "b1"}
+	p.on.Store(true)
+	inVirtualTime(t, rigOptions{config: []func(*Config){func(c *Config) { c.Replication = p }}}, func(t *testing.T, r *rig) {
+		d := r.login("A", "alice")
+		d.do("SELECT INBOX")
+		r.stubs["b1"].fail("EXPUNGE", "LATERTAG OK done")
+		r.stubs["b1"].fail("UID_EXPUNGE", "hang")
+		d.patience = 10 * time.Minute
+		d.send("x STORE 1 +FLAGS (x)\r\ny EXPUNGE\r\nz UID EXPUNGE 1")
+		d.expect("x OK ...")
+		r.stubs["b1"].hangUp()
+	})
 }
 
 // The client may wait for a response before it completes its next command, or the backend may take long with that.

@@ -113,7 +113,7 @@ func (w *writer) send(p []byte) {
 func (s *session) say(text string) error {
 	s.out.Lock()
 	defer s.out.Unlock()
-	s.out.puts(text)
+	_ = s.out.puts(text) // flush has the error
 	if err := s.out.flush(); err != nil {
 		return fmt.Errorf("%w: %w", errClient, err)
 	}
@@ -124,7 +124,7 @@ func (s *session) say(text string) error {
 func (s *session) writeRaw(p []byte) {
 	s.out.Lock()
 	defer s.out.Unlock()
-	s.out.put(p)
+	_ = s.out.put(p) // the writer keeps its error
 }
 
 // flush sends what is queued, unless that would wait for a replica. say does both.

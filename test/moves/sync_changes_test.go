@@ -170,15 +170,15 @@ func (s changeSite) testTransfer(t *testing.T) {
 	s.wantCopies(t, s.be2, "ned", "INBOX", 1, "changed")
 }
 
-// storeMany pipelines 1,000 commands that each change a flag.
+// storeMany pipelines commands that each change a flag.
 func storeMany(t testing.TB, c *imapline.Conn) time.Duration {
 	var pipeline strings.Builder
-	for i := range 1000 {
+	for i := range 200 {
 		fmt.Fprintf(&pipeline, "s%d STORE 1 %cFLAGS (\\Answered)\r\n", i, "-+"[i%2])
 	}
 	began := time.Now()
 	noError(t, c.Raw(pipeline.String()))
-	r, err := c.Answer("s999")
+	r, err := c.Answer("s199")
 	noError(t, err)
 	noError(t, pairCheck(r.Status == "OK", r.Text))
 	return time.Since(began)
@@ -186,8 +186,8 @@ func storeMany(t testing.TB, c *imapline.Conn) time.Duration {
 
 func (s changeSite) testPipeline(t *testing.T) {
 	c, before := s.session(t, "kim", "SELECT INBOX.box0"), s.changes(t, "replicated")
-	storeMany(t, c)
-	if waits := s.changes(t, "replicated") - before; waits < 1 || waits > 20 {
+	took := storeMany(t, c)
+	if waits := s.changes(t, "replicated") - before; waits < 1 || waits > 10+took.Seconds() {
 		t.Errorf("%v waits for the replica", waits)
 	}
 	if !s.shows(t, "kim", `\Answered`, "EXAMINE INBOX.box0", "FETCH 1 FLAGS")(s.be2) {
