@@ -172,12 +172,17 @@ func TestRenamedUserKeepsSubscriptionsInAFailover(t *testing.T) {
 	t.Parallel()
 	s := startModeSite(t, 1, "require")
 	s.as(t, s.be1, "cyrus", "CREATE user.lee")
-	s.as(t, s.be1, "lee", "CREATE INBOX.lists", "SUBSCRIBE INBOX.lists")
+	for _, user := range []string{"kim", "lee"} {
+		s.as(t, s.be1, user, "CREATE INBOX.lists", "SUBSCRIBE INBOX.lists")
+	}
+	s.as(t, s.be1, "cyrus", "RENAME user.kim user.ann")
 	s.awaitReplicated(t)
 
 	s.ctl(t, "mailbox", "rename", "lee", "max", "--yes")
 	s.be1.Kill()
 	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	wantText(t, s.as(t, s.be2, "max", `LSUB "" *`), "INBOX.lists")
+	for _, user := range []string{"ann", "max"} {
+		wantText(t, s.as(t, s.be2, user, `LSUB "" *`), "INBOX.lists")
+	}
 }
