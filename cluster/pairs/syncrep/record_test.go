@@ -70,13 +70,28 @@ func TestUnreplicatedMailboxEndsTheProtection(t *testing.T) {
 				s.rejoin()
 				s.stalled.Store(stalled)
 
-				if err := s.Replicate(t.Context(), "a", []mbox.Name{"user.ann.Work"}); err != nil {
+				if err := s.Replicate(t.Context(), "a", []mbox.Stored{{Mailbox: "user.ann.Work"}}); err != nil {
 					t.Fatal(err)
 				}
 				s.wantStatus(want)
 			})
 		}
 	}
+}
+
+// The replica takes over without the change, and nothing may prevent that.
+func TestAdminChangeFailsWithItsBackend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, fsm.Version8, fsm.SyncPrefer)
+		s.rejoin()
+		s.stalled.Store(true)
+		s.dead.Store(true)
+
+		if err := s.Replicate(t.Context(), "a", nil); err == nil {
+			t.Error(safety.Violation + "the change is acknowledged")
+		}
+		s.wantStatus(fsm.ProtectionIn)
+	})
 }
 
 func TestIsolatedFrontendNotesItsMail(t *testing.T) {
