@@ -35,8 +35,20 @@ type Scanner struct {
 // Scan consumes the next bytes, and returns the lines that end in them.
 func (s *Scanner) Scan(data []byte) (lines []Line) {
 	for len(data) > 0 {
-		text, isLiteral := s.next(data)
-		data = data[len(text):]
+		n, line, ended := s.scanLine(data)
+		if ended {
+			lines = append(lines, line)
+		}
+		data = data[n:]
+	}
+	return lines
+}
+
+// scanLine consumes data up to the end of a line.
+func (s *Scanner) scanLine(data []byte) (n int, line Line, ended bool) {
+	for n < len(data) {
+		text, isLiteral := s.next(data[n:])
+		n += len(text)
 		s.keep(text)
 		if isLiteral {
 			s.skip -= int64(len(text))
@@ -52,11 +64,12 @@ func (s *Scanner) Scan(data []byte) (lines []Line) {
 		size, continues := announced(s.tail)
 		s.skip, s.tail = size, s.tail[:0]
 		if !continues {
-			lines = append(lines, Line{strings.TrimRight(string(s.head), "\r\n"), s.size})
+			line = Line{strings.TrimRight(string(s.head), "\r\n"), s.size}
 			s.head, s.size = s.head[:0], 0
+			return n, line, true
 		}
 	}
-	return lines
+	return n, line, false
 }
 
 // next returns the start of data, up to the end of the current literal or to the first line feed.

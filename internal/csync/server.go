@@ -16,8 +16,12 @@ import (
 // maxCommands limits the commands before the login. sync_client sends two.
 const maxCommands = 8
 
-// relayBanner ends the greeting.
-const relayBanner = " murder replication relay"
+const (
+	// Greeting begins a greeting without a login. A text and the end of the line must follow.
+	Greeting = "* SIEVE-MAILBOX\r\n* REPLICATION-ARCHIVE\r\n* OK "
+	// relayBanner ends the greeting.
+	relayBanner = " murder replication relay"
+)
 
 // Server accepts logins.
 type Server struct {
@@ -28,6 +32,8 @@ type Server struct {
 	AllowPlaintext bool
 	// Degraded, if set, reports whether an agent should prefer another relay.
 	Degraded func(agent string) bool
+	// FromAgents is set for connections that the cluster's own TLS protects. Only those can have a Role.
+	FromAgents bool
 }
 
 // LoginError is a login with wrong credentials.
@@ -43,6 +49,7 @@ func (e *LoginError) Unwrap() error { return e.Err }
 type Login struct {
 	auth.Result
 	Agent string // that claims to have forwarded the connection
+	Role  Role
 	conn  *Conn
 }
 
@@ -65,7 +72,7 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Login, error) {
 	if err := s.greet(c, peer); err != nil {
 		return nil, err
 	}
-	var agent, reply string
+	login := &Login{}
 	for range maxCommands {
 		line, err := c.readLine()
 		if err != nil {
@@ -74,7 +81,11 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Login, error) {
 		verb, args, _ := strings.Cut(line, " ")
 		switch verb = strings.ToUpper(verb); {
 		case verb == "AUTHENTICATE":
-			return s.authenticate(ctx, c, peer, agent, args)
+			login.conn = c
+			return s.authenticate(ctx, login, peer, args)
+		case verb == roleCommand && s.FromAgents:
+			login.Role, peer.TLS = parseRole(args), &tls.ConnectionState{}
+			err = c.writeLine("OK Role accepted")
 		case verb == "STARTTLS" && s.TLS != nil && peer.TLS == nil:
 			if err := c.writeLine("OK Begin TLS negotiation now"); err != nil {
 				return nil, err
@@ -86,7 +97,8 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Login, error) {
 			c, peer.TLS = newConn(secured), new(secured.ConnectionState()) // drops what was pipelined in clear text
 			err = s.greet(c, peer)
 		case verb == "NOOP":
-			agent, reply = s.noop(args)
+			var reply string
+			login.Agent, reply = s.noop(args)
 			err = c.writeLine(reply)
 		case verb == "EXIT":
 			return nil, errors.Join(net.ErrClosed, c.writeLine("OK Finished"))
@@ -118,13 +130,14 @@ func (s *Server) greet(c *Conn, peer auth.Conn) error {
 	if s.TLS != nil && peer.TLS == nil {
 		b.WriteString("* STARTTLS\r\n")
 	}
-	return c.writeLine(b.String() + "* SIEVE-MAILBOX\r\n* REPLICATION-ARCHIVE\r\n* OK " + s.Name + relayBanner)
+	return c.writeLine(b.String() + Greeting + s.Name + relayBanner)
 }
 
-func (s *Server) authenticate(ctx context.Context, c *Conn, peer auth.Conn, agent, args string) (*Login, error) {
+func (s *Server) authenticate(ctx context.Context, login *Login, peer auth.Conn, args string) (*Login, error) {
+	c := login.conn
 	mech, initial, hasInitial := strings.Cut(args, " ")
 	refuse := func(user, text string, err error) (*Login, error) {
-		(&Login{conn: c}).Refuse(text)
+		login.Refuse(text)
 		return nil, &LoginError{user, err}
 	}
 	if !slices.Contains(s.mechanisms(peer), strings.ToUpper(mech)) {
@@ -141,7 +154,8 @@ func (s *Server) authenticate(ctx context.Context, c *Conn, peer auth.Conn, agen
 	for err == nil { // each mechanism has a fixed number of steps
 		challenge, done, refusal := x.Next(response)
 		if done {
-			return &Login{x.Result(), agent, c}, nil
+			login.Result = x.Result()
+			return login, nil
 		}
 		if err = refusal; err != nil {
 			break

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"murder/internal/csync"
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
@@ -186,7 +187,7 @@ func (c *Client) LocalRemoveUser(ctx context.Context, user mbox.UserID) error {
 // A barrier ends with the deletion of a user who cannot exist: Cyrus allows no ";" in the name of a mailbox (mboxname.c, GOODCHARS,
 // 3.2 to 3.12). sync_client replicates that as BarrierEnd.
 const (
-	BarrierUser = "murder-end;"
+	BarrierUser = csync.EndUser
 	BarrierEnd  = "APPLY UNUSER"
 	endBarrier  = `SYNCAPPLY LOCAL_UNUSER "` + BarrierUser + `"`
 )

@@ -136,6 +136,17 @@ func (ns Namespace) Owner(n Name) (UserID, bool) {
 	return UserID(user), true
 }
 
+// SyncOwner returns the user with whose changes Cyrus replicates a mailbox, or "" if it is shared. That includes a deleted folder
+// (mboxname.c, mbname_from_intname).
+func (ns Namespace) SyncOwner(n Name) UserID {
+	if domain, local := n.Split(); ns.IsDeleted(n) {
+		_, rest, _ := strings.Cut(string(local), ".")
+		n = Name(strings.TrimPrefix(domain+"!", "!") + rest)
+	}
+	user, _ := ns.Owner(n)
+	return user
+}
+
 // IsDeleted reports whether n is the leftover of a delayed deletion.
 func (ns Namespace) IsDeleted(n Name) bool {
 	_, local := n.Split()

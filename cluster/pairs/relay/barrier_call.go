@@ -46,7 +46,8 @@ func (s *Service) Barrier(ctx context.Context, backend mbox.Server, stored []mbo
 	cause := errNotRelayed
 	for range nodes {
 		err := <-results
-		if err == nil || errors.Is(err, ErrLacking) {
+		_, stalled := errors.AsType[*StalledError](err)
+		if err == nil || stalled || errors.Is(err, ErrLacking) {
 			cancel() // before askOthers, so that they send nothing
 			return err
 		}
@@ -65,6 +66,9 @@ func (s *Service) barrierAt(ctx context.Context, node fsm.Node, req confirmReque
 		c, err := callConfirm.Call(ctx, s.host, node, req)
 		if err == nil && c.Lacking != "" {
 			return fmt.Errorf("%w: %s", ErrLacking, c.Lacking)
+		}
+		if err == nil && len(c.Stalled) > 0 {
+			return &StalledError{c.Stalled}
 		}
 		if err == nil && c.Passed {
 			s.mu.Lock()

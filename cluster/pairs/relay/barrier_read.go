@@ -26,7 +26,7 @@ func (c *session) readBarrier(r csync.Request) {
 		b.update(func() {
 			gap := b.log.begin(&c.barrier, r.Mailbox)
 			if gap && c.verifies(c.backend) {
-				b.suspected.lost++
+				b.suspected.addLost(unwritableLog)
 			}
 		})
 		return

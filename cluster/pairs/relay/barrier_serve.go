@@ -25,7 +25,10 @@ const (
 	writerIdle = time.Minute
 )
 
-var errNotRelayed = errors.New("no coordinator connects the backend to its replica")
+var (
+	errNotRelayed = errors.New("no coordinator connects the backend to its replica")
+	errHasFeeder  = errors.New("a feeder has taken over the sync log")
+)
 
 // barriers serves the callers who wait for one backend.
 type barriers struct {
@@ -36,6 +39,7 @@ type barriers struct {
 	flushes  flushes
 
 	mu       sync.Mutex
+	feeder   *feederConn // nil unless one has started
 	log      barrierLog
 	waiters  int
 	writing  bool          // writeBarriers runs
@@ -74,6 +78,8 @@ type confirmRequest struct {
 type confirmation struct {
 	Passed  bool   `json:"passed,omitempty"`
 	Lacking string `json:"lacking,omitempty"` // why the replica may lack mail all the same
+
+	Stalled []mbox.UserID `json:"stalled,omitempty"` // see StalledError
 }
 
 // serveConfirm responds when a barrier has passed, or at once unless this node relays for the backend.
@@ -89,20 +95,24 @@ func (s *Service) serveConfirm(ctx context.Context, _ identity.Member, req confi
 	ctx, cancel := context.WithTimeout(ctx, BarrierLimit)
 	defer cancel()
 	b := s.barriersOf(backend)
-	if err := s.pass(ctx, backend, b); err != nil {
-		return confirmation{}, err
+	var lacking string
+	unproven, err := s.pass(ctx, backend, b, req.Stored)
+	if err == nil {
+		lacking, err = s.verify(ctx, backend, b, unproven)
 	}
-
-	lacking, err := s.verify(ctx, backend, b, req.Stored)
 	if err == nil && lacking == "" {
 		replica := s.host.State().Pair(backend).Partner
 		err = b.flushes.share(ctx, func() error { return s.cfg.Backends.Disks.Flush(ctx, backend, replica) })
 	}
+
+	if stalled, ok := errors.AsType[*StalledError](err); ok {
+		return confirmation{Stalled: stalled.Owners}, nil
+	}
 	return confirmation{Passed: err == nil, Lacking: lacking}, err
 }
 
-// pass returns nil when sync_client has processed all that the backend had logged before the call.
-func (s *Service) pass(ctx context.Context, backend mbox.Server, b *barriers) error {
+// passThroughLog returns nil when sync_client has processed all that the backend had logged before the call.
+func (s *Service) passThroughLog(ctx context.Context, backend mbox.Server, b *barriers) error {
 	n, start := b.join()
 	defer b.leave()
 	if start {
@@ -135,10 +145,13 @@ func (b *barriers) await(ctx context.Context, n uint64) error {
 	for waited := false; ; waited = true {
 		b.mu.Lock()
 		passed, written, failure, advanced := b.log.passed >= n, b.log.answered >= n, b.failure, b.advanced
+		fed := b.feeder != nil
 		b.mu.Unlock()
 		switch {
 		case passed:
 			return nil
+		case fed:
+			return errHasFeeder
 		case waited && !written && failure != nil:
 			return fmt.Errorf("writing to the backend's sync log: %w", failure)
 		}

@@ -87,9 +87,12 @@ func (g *crashGuard) follow(r csync.Request) (retriable bool) {
 // avoidCrash takes a command before it is forwarded.
 func (c *session) avoidCrash(r csync.Request) {
 	c.mu.Lock()
-	delay, refuse := c.historyOf(c.backend).crashes.response(r, c.admin.Namespace(), time.Now())
+	delay, refuse := c.failures.crashes.response(r, c.admin.Namespace(), time.Now())
 	c.mu.Unlock()
 
+	if c.isLane() { // Cyrus's master does not run it
+		delay = 0
+	}
 	retriable := c.guard.follow(r)
 	refuse = refuse && retriable
 	if delay == 0 && !refuse || slices.Contains(c.guard.treated, r) {
@@ -159,7 +162,7 @@ func (c *session) recordCrash(fatal csync.Request, refused *failure) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := c.historyOf(c.backend)
+	b := c.failures
 	if b.crashes.last.Sub(c.began) > time.Second { // no retry: a restart of the agent ends many sessions at once
 		return
 	}

@@ -76,7 +76,8 @@ type linker struct {
 	uploaded map[fileKey]string // the session IDs of files whose mailbox has not been named yet
 	reserved map[string]string  // the session IDs of the files that it has reserved for the current user, by GUID
 
-	// reserving is set if the current user's batch has a RESERVE. A first copy has none, so hashing its files would gain nothing.
+	// reserving is set if the current user's batch has a RESERVE, or a feeder may have withheld one. A first copy has none, so
+	// hashing its files would gain nothing.
 	reserving bool
 }
 
@@ -111,7 +112,7 @@ func (l *linker) follow(r csync.Request) {
 		for key, session := range l.uploaded {
 			l.cache.put(key, storedFile{r.Mailbox, session})
 		}
-	case r.Kind == "APPLY RESERVE":
+	case r.Kind == "APPLY RESERVE", r.Kind == "GET MAILBOXES":
 		l.reserving = true
 	case r.Kind == "RESTART", r.Kind == "GET USER":
 		l.reserving = false

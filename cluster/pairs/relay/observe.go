@@ -17,7 +17,7 @@ var callObserve = service.Method[observeRequest, Observation]{Name: "replication
 
 const (
 	// MarkerUser has no mailboxes. Package replication writes its markers as this user's subscriptions.
-	MarkerUser = "murder-marker"
+	MarkerUser = csync.MarkerUser
 	// MarkerRemoval and a marker's name stand for its removal.
 	MarkerRemoval = "-"
 	// maxMarkers is how many markers a generation of the markerLog holds, and maxMarker limits the name of one.
@@ -135,7 +135,8 @@ func (s *Service) observe(_ context.Context, _ identity.Member, req observeReque
 	}
 	if now.Sub(b.refusal.at) < refusalAge {
 		o.Refusal, o.BadLogin = "the relay on "+s.host.ID+" cannot serve it: "+b.refusal.text, b.refusal.badLogin
-	} else if b.stuck.current(now) {
+	} else if current := b.currentFailures(now); len(current) > 0 {
+		b := current[0]
 		replica, _ := Target(s.host.State(), req.Backend)
 		o.Refusal, o.Stuck, o.Busy = b.stuck.cause(req.Backend, replica), true, false
 		if f := b.stuck.failure; f != nil {

@@ -231,6 +231,5 @@ func (p *placement) recordPlaced(name mbox.Name) {
 	// This is progress, so the pause before the next attempt must not grow.
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	b := p.historyOf(p.backend)
-	b.stuck.count, b.sharedRetries.count = min(b.stuck.count, 1), 0
+	p.failures.stuck.count, p.historyOf(p.backend).sharedRetries.count = min(p.failures.stuck.count, 1), 0
 }

@@ -20,7 +20,7 @@ import (
 // hidePurged acts only on a session that follows a failure on the backend. sync_client begins that at once.
 func (c *session) hidePurged(replica *csync.Replica) {
 	c.mu.Lock()
-	stuck := c.historyOf(c.backend).stuck
+	stuck := c.failures.stuck
 	c.mu.Unlock()
 	if stuck.failure != nil || time.Since(stuck.last) > refusalAge {
 		return

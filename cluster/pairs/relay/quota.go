@@ -54,7 +54,7 @@ func (s *Service) quotaFindings() (list []admin.Finding) {
 	for backend, replica := range v.Replicas {
 		s.mu.Lock()
 		b := s.historyOf(backend)
-		roots, retrying := b.quotas.roots(v, backend, replica), b.stuck.current(time.Now())
+		roots, retrying := b.quotas.roots(v, backend, replica), len(b.currentFailures(time.Now())) > 0
 		s.mu.Unlock()
 		if len(roots) == 0 || retrying || !s.relaysFor(backend) {
 			continue

@@ -4,7 +4,8 @@
 // A backend logs in with its own MUPDATE identity. The coordinator logs in to the replica's sync_server as the administrator,
 // and then copies bytes (session.go). It does so only under a lease (lease.go), and cuts off a replica that hangs (silence.go).
 // It holds a backend that it cannot serve (hold.go), and delays one whose changes fail (stuck.go). On an agent, the service
-// only chooses a coordinator (forward.go). Synchronous replication waits for its barriers (barrier.go).
+// only chooses a coordinator (forward.go). Synchronous replication waits for its barriers, which go through the
+// backend's feeder (feeder.go), or else through its sync log (barrier.go).
 // It adds hard links (links.go) and tests of the disk space (space.go) to uploads.
 package relay
 
@@ -83,8 +84,7 @@ type history struct {
 	refusal  refusal   // the last one, until it is served
 	degraded time.Time // when its replica was last unavailable
 	logged   time.Time // when a refusal was last logged
-	stuck    stuck
-	crashes  crashes
+	failures map[csync.Role]*failures
 	quotas   refusedQuotas
 
 	refused     []mbox.Name // the latest mailboxes that its replica has refused
@@ -112,7 +112,7 @@ type refusal struct {
 // historyOf needs s.mu.
 func (s *Service) historyOf(backend mbox.Server) *history {
 	if s.history[backend] == nil {
-		s.history[backend] = &history{}
+		s.history[backend] = &history{failures: map[csync.Role]*failures{}}
 	}
 	return s.history[backend]
 }
@@ -155,13 +155,17 @@ func (s *Service) newSlots(total int) *listen.Slots {
 }
 
 // Serve accepts connections until Shutdown.
-func (s *Server) Serve(ln net.Listener) error { return s.gate.Serve(ln, s.serve) }
+func (s *Server) Serve(ln net.Listener) error {
+	return s.gate.Serve(ln, func(conn net.Conn) { s.serve(conn, s.login) })
+}
 
 // ServeAgents accepts the agents' connections on the cluster port, until Shutdown.
 func (s *Server) ServeAgents() {
+	login := s.login
+	login.FromAgents = true
 	s.host.Port.AcceptStream.Store(new(func(conn net.Conn) {
 		if s.Listening() {
-			s.gate.Go(conn, s.serve)
+			s.gate.Go(conn, func(conn net.Conn) { s.serve(conn, login) })
 		} else {
 			conn.Close()
 		}
@@ -174,7 +178,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return s.gate.Shutdown(ctx)
 }
 
-func (s *Server) serve(conn net.Conn) {
+func (s *Server) serve(conn net.Conn, server csync.Server) {
 	c := newSession(s.Service, conn)
 	defer close(c.done)
 	defer c.cut(io.EOF)
@@ -189,7 +193,7 @@ func (s *Server) serve(conn net.Conn) {
 	ctx, cancel := context.WithTimeout(c.ctx, loginLimit)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { c.cutUnlessAdmitted(ctx.Err()) })()
-	login, err := s.login.Accept(ctx, conn)
+	login, err := server.Accept(ctx, conn)
 	if errors.Is(err, csync.ErrHandshake) {
 		s.tlsLog.Log(s.host.Log.With("protocol", "csync", "peer", conn.RemoteAddr().String()), peer, nil, err)
 	}
@@ -209,8 +213,12 @@ func (s *Server) serve(conn net.Conn) {
 	if err := slot.Protect(); err != nil {
 		return
 	}
-	c.backend = s.host.State().CurrentName(backend)
-	s.admit(c, login)
+	c.backend, c.role = s.host.State().CurrentName(backend), login.Role
+	if c.role.Kind == csync.RoleFeeder {
+		s.admitFeeder(c, login)
+	} else {
+		s.admit(c, login)
+	}
 }
 
 // admit serves an authenticated backend. It confirms the login first, because the replica may take longer to greet than Cyrus
@@ -240,7 +248,9 @@ func (s *Service) admit(c *session, login *csync.Login) {
 	}
 	s.record(c.backend, err)
 	if err != nil {
-		c.hold(client, err)
+		if !c.isLane() { // otherwise the feeder ends
+			c.hold(client, err)
+		}
 		return
 	}
 	defer replica.Close()
@@ -311,7 +321,7 @@ func (s *Service) enter(c *session, agent string) error {
 
 	node, _ := v.Node(agent)
 	b := s.historyOf(c.backend)
-	b.login, b.agent = time.Now(), node.ID
+	b.login, b.agent, c.failures = time.Now(), node.ID, b.failuresOf(c.role)
 	return nil
 }
 

@@ -31,10 +31,13 @@ type session struct {
 	done   chan struct{} // closed when the replica can no longer act on it
 
 	abandoned chan struct{} // closed when the replica has failed to store a file
+	responded chan struct{} // gets a value when a command has its response
 
 	began            time.Time
 	backend, replica mbox.Server  // fixed before it is in Service.sessions; no replica if the backend is inactive
 	endpoint         fsm.Endpoint // of the replica, likewise
+	role             csync.Role   // likewise
+	failures         *failures    // guarded by Service.mu
 	dialogue         dialogue
 	barrier          barrierReader
 	batch            batch
@@ -58,7 +61,8 @@ type session struct {
 }
 
 func newSession(s *Service, socket net.Conn) *session {
-	c := &session{Service: s, socket: socket, began: time.Now(), done: make(chan struct{}), abandoned: make(chan struct{})}
+	c := &session{Service: s, socket: socket, began: time.Now(), done: make(chan struct{}), abandoned: make(chan struct{}),
+		responded: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	return c
 }
@@ -102,10 +106,15 @@ func (c *session) relay(client *csync.Conn, replica *csync.Replica) {
 
 	c.transfer = c.newTransfer(replica)
 	uploader := replica.NewUploader(c.transfer, c.transfer)
+	commands := io.ReadWriter(client)
+	if c.role.Kind == csync.RoleLane {
+		commands = c.newOneAtATime(client)
+	}
+
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		err := c.send(client, uploader)
+		err := c.send(commands, uploader)
 		c.recordHangUp(replica)
 		c.cut(err)
 	}()
@@ -158,6 +167,7 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 			if _, err := io.WriteString(client, "OK success\r\n"); err != nil {
 				return err
 			}
+			notify(c.responded)
 			continue
 		}
 
@@ -181,6 +191,10 @@ func (c *session) inspect(r csync.Request) error {
 	}
 
 	switch {
+	case isBarrier(r) && c.isLane():
+		if err := c.awaitSharedRenames(); err != nil {
+			return err
+		}
 	case isBarrier(r):
 		c.readBarrier(r)
 	case r.Kind == "NOOP": // which sync_client sends when it has given up
@@ -211,6 +225,7 @@ func (c *session) receive(client io.Writer, replica *csync.Replica) error {
 		}
 
 		accepted, refused := c.dialogue.received(buf[:n], time.Now())
+		complete := accepted.Kind != "" || refused.Kind != ""
 		// An upload counts as repaired only with its mailbox. Of several, the first may succeed in each attempt.
 		switch accepted.Kind {
 		case "APPLY MESSAGE":
@@ -229,6 +244,9 @@ func (c *session) receive(client io.Writer, replica *csync.Replica) error {
 		}
 		if _, err := client.Write(c.guard.filter(buf[:n], c.dialogue.idle())); err != nil {
 			return err
+		}
+		if complete {
+			notify(c.responded)
 		}
 	}
 }

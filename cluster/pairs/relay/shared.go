@@ -18,7 +18,7 @@ const maxTouches = 1000
 // raiseSharedModSeqs takes the mailboxes that sync_client worked on when it crashed.
 func (c *session) raiseSharedModSeqs(names []mbox.Name) {
 	c.mu.Lock()
-	repeated := c.historyOf(c.backend).crashes.count >= refuseAfter
+	repeated := c.failures.crashes.count >= refuseAfter
 	c.mu.Unlock()
 
 	names = slices.DeleteFunc(names, func(n mbox.Name) bool { return n == "" || !isShared(c.admin.Namespace(), string(n)) })

@@ -3,7 +3,6 @@ package relay
 import (
 	"cmp"
 	"errors"
-	"strings"
 	"time"
 
 	"murder/fsm"
@@ -93,15 +92,8 @@ func (b *batch) recordResult(refused *failure) {
 	}
 }
 
-// isShared counts a deleted folder as its user's, as Cyrus does (mboxname.c, mbname_from_intname).
 func isShared(ns mbox.Namespace, mailbox string) bool {
-	_, name := mbox.Name(mailbox).Split()
-	if ns.IsDeleted(name) {
-		_, rest, _ := strings.Cut(string(name), ".")
-		name = mbox.Name(rest)
-	}
-	_, personal := name.User()
-	return name != "" && !personal
+	return mailbox != "" && ns.SyncOwner(mbox.Name(mailbox)) == ""
 }
 
 // checkSkipped returns an error if the session must end before a command.
@@ -121,7 +113,7 @@ func (c *session) checkSkipped(r csync.Request) error {
 	if !skipped {
 		return nil
 	}
-	if mode == fsm.SyncPrefer {
+	if mode == fsm.SyncPrefer && !c.isLane() { // a lane holds up nobody else
 		if retry := c.takeSharedRetry(); !retry {
 			c.batch = batch{known: refused}
 			return nil

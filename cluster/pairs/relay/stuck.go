@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,8 @@ import (
 const (
 	maxBackoff = 8 * time.Second
 	maxRefused = 100
+	// maxStuckFindings is for each backend. More users than that have one cause.
+	maxStuckFindings = 4
 	// stuckMargin is how late the next failure may be before the backend counts as repaired.
 	stuckMargin = 5 * time.Second
 )
@@ -67,7 +68,7 @@ func (c *session) backOff(f *failure) bool {
 		}
 
 		pause := c.recordFailure(f, time.Now())
-		c.delayed.Store(pause > 0)
+		c.delayed.Store(pause > 0 && !c.isLane()) // the feeder spaces out its retries
 		if pause > 0 && f.isTaken() {
 			c.resolveCycles([]mbox.Name{mbox.Name(f.Mailbox)})
 			c.releaseID(mbox.Name(f.Mailbox))
@@ -78,7 +79,9 @@ func (c *session) backOff(f *failure) bool {
 		if pause > 0 && f.lacksKeywordSlot() {
 			c.removeOldKeywords(mbox.Name(f.Mailbox))
 		}
-		sleep.For(c.ctx, pause)
+		if c.delayed.Load() {
+			sleep.For(c.ctx, pause)
+		}
 	})
 	return c.delayed.Load()
 }
@@ -86,7 +89,7 @@ func (c *session) backOff(f *failure) bool {
 func (c *session) recordFailure(f *failure, now time.Time) (pause time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := c.historyOf(c.backend)
+	b := c.failures
 	if !c.began.Before(b.stuck.last) { // otherwise it is no retry: a restart of the replica ends many sessions at once
 		b.stuck = b.stuck.after(f, c.began, now)
 		b.stuck.subject = c.lookup.latest()
@@ -103,10 +106,10 @@ func (c *session) recordFailure(f *failure, now time.Time) (pause time.Duration)
 func (c *session) recordResult(accepted, refused csync.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := c.historyOf(c.backend)
-	if b.stuck.failure != nil && b.stuck.failure.repairedBy(accepted) {
-		b.stuck = stuck{}
+	if f := c.failures; f.stuck.failure != nil && f.stuck.failure.repairedBy(accepted) {
+		f.stuck = stuck{}
 	}
+	b := c.historyOf(c.backend)
 	b.quotas.record(c.replica, accepted, refused)
 
 	if name := mbox.Name(refused.Mailbox); name != "" {
@@ -119,14 +122,16 @@ func (s *Service) stuckFindings() (list []admin.Finding) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for backend, b := range s.history {
-		if !b.stuck.current(time.Now()) {
+		replica, active := Target(s.host.State(), backend)
+		if !active {
 			continue
 		}
-		if replica, ok := Target(s.host.State(), backend); ok {
+
+		current := b.currentFailures(time.Now())
+		for _, f := range current[:min(len(current), maxStuckFindings)] {
 			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replication-refused", Subject: string(backend), CausedBy: string(replica),
-				Urgency: admin.UrgencyNow, Since: b.stuck.first, Detail: b.stuck.cause(backend, replica), Names: b.stuck.names(),
-				Diagnosis: b.stuck.diagnose(s.admin.Namespace(), backend, replica),
-				Impact:    fmt.Sprintf("%s has no working replica: no later change is replicated, so new mail would be lost with its disks.", backend)})
+				Urgency: admin.UrgencyNow, Since: f.stuck.first, Detail: f.stuck.cause(backend, replica), Names: f.stuck.names(),
+				Diagnosis: f.stuck.diagnose(s.admin.Namespace(), backend, replica), Impact: f.impact(backend)})
 		}
 	}
 	return list

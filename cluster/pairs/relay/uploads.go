@@ -99,7 +99,8 @@ func (c *session) followUploads(data []byte) {
 			c.uploads.add(request, session)
 		}
 	}
-	if request.Kind != "RESTART" {
+	// The feeder confirms a batch before its RESTART arrives, and only if the replica has accepted it.
+	if request.Kind != "RESTART" && (request.Kind != "APPLY MAILBOX" || !c.isLane()) {
 		c.uploads.scan(data, request)
 		return
 	}
@@ -112,9 +113,9 @@ func (c *session) followUploads(data []byte) {
 	}
 }
 
-// suspectRefused has the next barrier check that Cyrus has retried a refused command.
+// suspectRefused has the next barrier check that Cyrus has retried a refused command. For a lane, the feeder checks that.
 func (c *session) suspectRefused(r csync.Request) {
-	if r.Mailbox == "" || r.User == MarkerUser || !c.verifies(c.backend) {
+	if r.Mailbox == "" || r.User == MarkerUser || c.isLane() || !c.verifies(c.backend) {
 		return
 	}
 

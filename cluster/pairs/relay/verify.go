@@ -31,13 +31,18 @@ const readBatch = 50
 // suspicions are reasons to doubt the next barrier, for all its callers. barriers.mu guards them.
 type suspicions struct {
 	refused map[mbox.Name]int // how often; at most maxRefused names
-	lost    int               // counts the signs of lost entries that name no mailbox
+	lost    int               // counts the signs of lost changes that name no mailbox
+	cause   string            // of the latest
 }
+
+const unwritableLog = "changes were lost on the way to its replica; check that its configdirectory is writable and not full"
+
+func (s *suspicions) addLost(cause string) { s.lost, s.cause = s.lost+1, cause }
 
 func (s *suspicions) addRefused(name mbox.Name) {
 	switch {
 	case len(s.refused) >= maxRefused && s.refused[name] == 0:
-		s.lost++
+		s.addLost("its replica has refused many mailboxes")
 	case s.refused == nil:
 		s.refused = map[mbox.Name]int{name: 1}
 	default:
@@ -56,13 +61,13 @@ func (s *suspicions) clear(handled suspicions) {
 // verify follows a barrier. It returns why the replica may lack mail, once the pair is recorded as out, or "".
 func (s *Service) verify(ctx context.Context, backend mbox.Server, b *barriers, stored []mbox.Stored) (cause string, err error) {
 	b.mu.Lock()
-	suspected := suspicions{maps.Clone(b.suspected.refused), b.suspected.lost}
-	unseen := slices.DeleteFunc(slices.Clone(stored), func(s mbox.Stored) bool { return s.IsChange() || b.uploaded.has(s) })
+	suspected := suspicions{maps.Clone(b.suspected.refused), b.suspected.lost, b.suspected.cause}
+	unseen := slices.DeleteFunc(stored, b.uploaded.has)
 	b.mu.Unlock()
 
 	switch {
 	case suspected.lost > 0:
-		cause = "changes were lost on the way to its replica; check that its configdirectory is writable and not full"
+		cause = suspected.cause
 	case len(unseen)+len(suspected.refused) > 0:
 		cause, err = s.compareSuspects(ctx, backend, b, unseen, suspected)
 		b.flushes.changes.Add(1) // it may have found mail that came after the barrier
@@ -139,9 +144,20 @@ func (s *Service) lacking(ctx context.Context, backend mbox.Server, b *barriers,
 		Read: func(ctx context.Context, names []mbox.Name) (_, _ diff.Positions, _ error) {
 			return s.readBoth(ctx, backend, b, names)
 		},
-		Wait: func(ctx context.Context) error { return s.pass(ctx, backend, b) },
+		Wait: func(ctx context.Context) error {
+			_, err := s.pass(ctx, backend, b, ownersOf(names))
+			return err
+		},
 	}.Run(ctx, names)
 	return found.Names(), err
+}
+
+// ownersOf makes a barrier wait for the owners of some mailboxes, without logging those.
+func ownersOf(names []mbox.Name) (list []mbox.Stored) {
+	for _, name := range names {
+		list = append(list, mbox.Stored{Mailbox: fsm.MoveRoot(name), Subtree: true})
+	}
+	return slices.Compact(list)
 }
 
 // readBoth reads each mailbox on the backend first.

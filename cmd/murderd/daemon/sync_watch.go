@@ -1,9 +1,11 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"strconv"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -30,7 +32,13 @@ func newSyncWatch() *cobra.Command {
 					log.Error("cannot serve the agent", "err", err)
 				}
 			}()
-			return syncwatch.Run(cmd.Context(), pid, log)
+
+			ctx, stop := context.WithCancel(cmd.Context())
+			var feeding sync.WaitGroup
+			defer feeding.Wait() // its lanes must end before it releases the sync log
+			defer stop()
+			feeding.Go(func() { syncwatch.Feed(ctx, pid, log) })
+			return syncwatch.Run(ctx, pid, log)
 		},
 	}
 	cmd.Flags().StringVar(&agent, "agent-user", "murder", "the `account` that runs the agent on this host, as a name or a number")

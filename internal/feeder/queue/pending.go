@@ -1,0 +1,62 @@
+package queue
+
+import (
+	"slices"
+	"time"
+
+	"murder/internal/mbox"
+)
+
+// Pending reports whether one of the owners has an unconfirmed entry up to a position. No owners means all.
+func (q *Queue) Pending(owners []mbox.UserID, upTo uint64) bool {
+	if len(owners) == 0 {
+		return len(q.items) > 0 && q.items[0].position <= upTo
+	}
+	return slices.ContainsFunc(owners, func(id mbox.UserID) bool {
+		o := q.owners[id]
+		return o != nil && o.items[0].position <= upTo
+	})
+}
+
+// Lines returns the unconfirmed entries, oldest first.
+func (q *Queue) Lines() (lines []string) {
+	for _, it := range q.items {
+		if !it.confirmed {
+			lines = append(lines, it.Line)
+		}
+	}
+	return lines
+}
+
+// Appended returns up to limit mailboxes with unconfirmed mail up to a position.
+func (q *Queue) Appended(upTo uint64, limit int) (names []mbox.Name) {
+	for _, it := range q.items {
+		if it.position > upTo || len(names) == limit {
+			break
+		}
+		if it.Appended != "" && !it.confirmed {
+			names = append(names, it.Appended)
+		}
+	}
+	return names
+}
+
+// Stalled returns those of the owners whose batches have been running or failing since before a time, sorted. No owners means all.
+// It returns none if many are stalled, because the cause is then not theirs.
+func (q *Queue) Stalled(owners []mbox.UserID, before time.Time) (stalled []mbox.UserID) {
+	count := 0
+	for id, since := range q.attempted {
+		if !since.Before(before) {
+			continue
+		}
+		count++
+		if count > maxRetries {
+			return nil
+		}
+		if len(owners) == 0 || slices.Contains(owners, id) {
+			stalled = append(stalled, id)
+		}
+	}
+	slices.Sort(stalled)
+	return stalled
+}
