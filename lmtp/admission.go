@@ -38,6 +38,8 @@ type admission struct {
 	// The last wait counts for as long again, because one barrier can release all deliveries at once.
 	lastWait  time.Duration
 	lastEnded time.Time
+	// lastBegan is that of the latest wait that has succeeded. An earlier one that goes on is slow because of its own user.
+	lastBegan time.Time
 }
 
 // overloaded reports whether too many deliveries are under way for the replica's speed. It needs a.mu.
@@ -47,8 +49,8 @@ func (a *admission) overloaded(now time.Time, limit int, list bool) bool {
 	if now.Sub(a.lastEnded) < a.lastWait {
 		delay = a.lastWait
 	}
-	if len(a.waiting) > 0 {
-		delay = max(delay, now.Sub(a.waiting[0]))
+	if i := slices.IndexFunc(a.waiting, a.lastBegan.Before); i >= 0 {
+		delay = max(delay, now.Sub(a.waiting[i]))
 	}
 	competing := a.admitted
 	if !list {
@@ -97,9 +99,13 @@ func (a *admission) beginWait() (end func(replicated bool)) {
 		defer a.mu.Unlock()
 		i := slices.Index(a.waiting, began)
 		a.waiting = slices.Delete(a.waiting, i, i+1)
+		if began.Before(a.lastBegan) {
+			return
+		}
+
 		a.lastWait, a.lastEnded = 0, time.Now()
 		if replicated {
-			a.lastWait = time.Since(began)
+			a.lastWait, a.lastBegan = time.Since(began), began
 		}
 	}
 }

@@ -19,6 +19,7 @@ func TestOverloaded(t *testing.T) {
 		"slow, at the limit":     {&admission{admitted: 10, waiting: []time.Time{ago(1500)}}, false},
 		"slow, above the limit":  {&admission{admitted: 11, waiting: []time.Time{ago(1500)}}, true},
 		"very slow":              {&admission{admitted: 6, waiting: []time.Time{ago(2500)}}, true},
+		"one slow user":          {&admission{admitted: 20, waiting: []time.Time{ago(9000), ago(5)}, lastBegan: ago(20)}, false},
 		"just released":          {&admission{admitted: 11, lastWait: 2 * time.Second, lastEnded: ago(100)}, true},
 		"slow long ago":          {&admission{admitted: 11, lastWait: 2 * time.Second, lastEnded: ago(3000)}, false},
 		"list mail":              {&admission{admitted: 20, waiting: []time.Time{ago(2500)}, turnBegan: ago(2600)}, false},

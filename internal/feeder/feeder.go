@@ -69,13 +69,14 @@ type feeder struct {
 	fail    context.CancelCauseFunc
 	running sync.WaitGroup
 
-	mu      sync.Mutex
-	log     *syncLog
-	queue   *queue.Queue
-	waiters []waiter
-	idle    []*lane
-	lanes   int // counts those started
-	garbled bool
+	mu       sync.Mutex
+	log      *syncLog
+	queue    *queue.Queue
+	waiters  []waiter
+	idle     []*lane
+	lanes    int // counts those started
+	starting bool
+	garbled  bool
 }
 
 // Run returns when its connection to the relay ends. It reports whether it has stopped Cyrus's own sync_client.
@@ -150,18 +151,13 @@ func (f *feeder) takeOver() (err error) {
 	if err := errors.Join(os.MkdirAll(f.Dir, 0o755), removeChannels(f.Dir)); err != nil {
 		return err
 	}
-	first, err := f.startLane(queue.Batch{})
-	if err != nil {
+	if err := f.addLane(); err != nil {
 		return err
 	}
-	_, err = first.replicate(f.ctx, queue.Batch{})
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.idle = append(f.idle, first)
-	if err == nil {
-		f.log, err = takeLog(f.Dir, f.StopClient, f.take)
-	}
+	f.log, err = takeLog(f.Dir, f.StopClient, f.take)
 	return err
 }
 
@@ -192,13 +188,46 @@ func (f *feeder) step(change func()) {
 
 	change()
 	f.respond()
-	for b, due := f.queue.Next(time.Now()); due; b, due = f.queue.Next(time.Now()) {
+	f.dispatch()
+}
+
+// dispatch gives work only to lanes that are ready, and starts one at a time while none is. A start costs more than a batch.
+func (f *feeder) dispatch() {
+	for len(f.idle) > 0 {
+		b, due := f.queue.Next(time.Now())
+		if !due {
+			return
+		}
+
 		var l *lane
-		if last := len(f.idle) - 1; last >= 0 && !b.Retry {
+		if last := len(f.idle) - 1; !b.Retry {
 			l, f.idle = f.idle[last], f.idle[:last]
 		}
 		f.running.Go(func() { f.runBatch(b, l) })
 	}
+
+	if !f.starting && !f.queue.Full() {
+		f.starting = true
+		f.running.Go(func() {
+			if err := f.addLane(); err != nil {
+				f.fail(err)
+			}
+			f.step(func() { f.starting = false })
+		})
+	}
+}
+
+func (f *feeder) addLane() error {
+	l, err := f.startLane(queue.Batch{})
+	if err != nil {
+		return err
+	}
+	_, err = l.replicate(f.ctx, queue.Batch{})
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.idle = append(f.idle, l) // release closes it
+	return err
 }
 
 // take adds a line of the log.

@@ -55,7 +55,7 @@ func BenchmarkSync(b *testing.B) {
 }
 
 // guard turns a failure of the site into one of the benchmark.
-func (s *benchSite) guard(b *testing.B, run func()) {
+func (s *benchSite) guard(b testing.TB, run func()) {
 	defer func() {
 		r := recover()
 		if f, ok := r.(*failure); ok {

@@ -156,6 +156,10 @@ func (s Status) syncFindings(v *fsm.View) []admin.Finding {
 	}
 
 	f := syncrep.Finding(mbox.Server(s.Backend), s.Sync, s.UnprotectedReason)
+	if s.stalled && s.Sync == fsm.SyncRequire {
+		f = syncrep.Finding(mbox.Server(s.Backend), fsm.SyncPrefer, s.UnprotectedReason)
+		f.Impact = "Their mail is deferred. That of the other users is protected."
+	}
 	if s.Lag != nil && (s.Lag.ReplicaError != "" || s.Lag.RelayError != "") {
 		f.PartOf = s.Replica
 	}

@@ -48,7 +48,8 @@ func (s *Status) judgeProtection(barrier error) {
 	default:
 		s.Protected = true
 	}
-	s.Deferring = s.syncFails && s.Sync == fsm.SyncRequire
+	s.stalled = syncrep.IsStalled(barrier)
+	s.Deferring = s.syncFails && !s.stalled && s.Sync == fsm.SyncRequire
 }
 
 // DescribeSync is the mode and the protection for people, or "" if replication is not synchronous. After a failure it is the

@@ -44,6 +44,7 @@ type Status struct {
 	UnprotectedReason string       `json:"unprotected_reason,omitempty"`
 	Deferring         bool         `json:"deferring,omitempty"`
 	syncFails         bool         // no barrier passes
+	stalled           bool         // that is so only for a few users
 	// Protection is the recorded status of a synchronous pair. Acknowledged says whether its replica has all acknowledged mail;
 	// it is set in a failover's plan, and for a backend that does not respond or has failed over.
 	Protection   *syncrep.Protection `json:"protection,omitempty"`

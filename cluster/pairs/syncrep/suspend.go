@@ -30,7 +30,7 @@ func (s *Service) confirmOrSuspend(ctx context.Context, server mbox.Server, stor
 		if cause, err = s.await(ctx, server, stored); cause == nil {
 			return false, err
 		}
-		if !errors.Is(cause, relay.ErrLacking) && !errors.Is(cause, errNoReplica) { // later barriers pass, or are not tried
+		if !errors.Is(cause, relay.ErrLacking) && !errors.Is(cause, errNoReplica) && !IsStalled(cause) { // later barriers pass, or are not tried
 			s.suspend(server, cause)
 		}
 	}
@@ -42,6 +42,12 @@ func (s *Service) confirmOrSuspend(ctx context.Context, server mbox.Server, stor
 		return s.acknowledge(ctx, server, stored)
 	}
 	return true, nil
+}
+
+// IsStalled reports whether a barrier has failed because of a few users. It still passes for the others.
+func IsStalled(err error) bool {
+	_, stalled := errors.AsType[*relay.StalledError](err)
+	return stalled
 }
 
 // obstacle returns why a client should not wait for a barrier, or nil.
@@ -71,7 +77,7 @@ func (s *Service) suspend(server mbox.Server, cause error) {
 func (s *Service) resume(ctx context.Context, server mbox.Server) {
 	for retry := true; retry && needsBarriers(s.host.State(), server); retry = sleep.For(ctx, retryEvery) {
 		err := s.cfg.Barrier(ctx, server, nil)
-		if err == nil {
+		if err == nil || IsStalled(err) {
 			s.host.Log.Info("synchronous replication works again", "backend", server)
 			break
 		}

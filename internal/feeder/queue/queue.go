@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// MaxBatches is how many may run at a time.
-	MaxBatches = 16
+	// maxBatches is how many may run at a time.
+	maxBatches = 16
 	// A backlog and failing owners leave lanes for the changes that clients wait for.
 	maxBackground, maxRetries = 8, 4
 	// settleTime lets a command log all its entries. The last one of a COPY saves the upload (index.c, index_copy).
@@ -75,6 +75,9 @@ func New(ordered mbox.UserID) *Queue {
 // Position returns that of the latest entry.
 func (q *Queue) Position() uint64 { return q.position }
 
+// Full reports whether no further batch may begin.
+func (q *Queue) Full() bool { return q.running == maxBatches }
+
 // Add appends an entry, unless the same one is still waiting for its batch.
 func (q *Queue) Add(e Entry, now time.Time) {
 	ordered := e.Owners[0] == q.ordered
@@ -121,7 +124,7 @@ func (q *Queue) Next(now time.Time) (Batch, bool) {
 	tried := map[mbox.UserID]bool{}
 	for _, it := range q.items {
 		due := it.position <= q.dueUpTo || now.Sub(it.added) >= settleTime
-		if !due || q.background == maxBackground || q.running == MaxBatches {
+		if !due || q.background == maxBackground || q.Full() {
 			break
 		}
 		if !it.confirmed && !tried[it.Owners[0]] {
@@ -133,7 +136,7 @@ func (q *Queue) Next(now time.Time) (Batch, bool) {
 	}
 
 	for _, id := range q.urgent {
-		if q.running < MaxBatches && !tried[id] {
+		if !q.Full() && !tried[id] {
 			if b, ok := q.plan(id, now, tried); ok {
 				return q.begin(b, now), true
 			}
