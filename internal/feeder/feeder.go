@@ -79,7 +79,7 @@ type feeder struct {
 	garbled  bool
 }
 
-// Run returns when its connection to the relay ends. It reports whether it has stopped Cyrus's own sync_client.
+// Run returns when its connection to the relay ends. It reports whether the relay has asked it to start.
 func Run(ctx context.Context, s Server, logger *slog.Logger) (started bool, _ error) {
 	conn, err := s.dial(ctx, csync.Role{Kind: csync.RoleFeeder})
 	if err != nil {

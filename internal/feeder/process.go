@@ -34,7 +34,7 @@ type process struct {
 func startProcess(ctx context.Context, client Client, dir string, number int, lines []string) (_ *process, err error) {
 	channel := channelPrefix + strconv.Itoa(number)
 	p := &process{log: filepath.Join(dir, channel, "log"), started: time.Now()}
-	if err := os.MkdirAll(filepath.Dir(p.log), 0o750); err != nil {
+	if err := os.MkdirAll(filepath.Dir(p.log), 0o700); err != nil {
 		return nil, err
 	}
 	if err := os.WriteFile(p.log, batchText(lines), 0o640); err != nil {
@@ -42,12 +42,7 @@ func startProcess(ctx context.Context, client Client, dir string, number int, li
 	}
 
 	// Only Cyrus's user can reach the socket, on which sync_client does not log in (backend.c, backend_connect).
-	private, err := os.MkdirTemp("", channelPrefix)
-	if err != nil {
-		return nil, err
-	}
-	defer os.RemoveAll(private)
-	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(private, "socket")})
+	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(dir, channel, "socket")})
 	if err != nil {
 		return nil, err
 	}

@@ -44,7 +44,10 @@ func Feed(ctx context.Context, pid int, log *slog.Logger) {
 		stop := server.StopClient
 		server.StopClient = func() error { stopped = time.Now(); return stop() }
 		started, err := feeder.Run(ctx, server, log)
-		if !errors.Is(err, csync.ErrNoRoles) {
+		switch {
+		case started && stopped.IsZero(): // it would probably fail again
+			pause = takeoverGap
+		case !errors.Is(err, csync.ErrNoRoles):
 			pause = max(feedRetry, takeoverGap-time.Since(stopped))
 		}
 

@@ -25,7 +25,10 @@ import (
 	"murder/test/kit/seed"
 )
 
-const inLanes = "replicating in lanes"
+const (
+	inLanes   = "replicating in lanes"
+	laneLimit = 90 * time.Second
+)
 
 // laneSite is a pair with the mode require, whose feeder runs.
 type laneSite struct {
@@ -48,10 +51,13 @@ func TestLanes(t *testing.T) {
 		{"links", laneSite.keepsHardLinks}, {"refused", laneSite.holdsUpOnlyOneUser}, {"unwritable-log", laneSite.confirmsNothingUnlogged},
 		{"renames", laneSite.followsRenames}, {"kills", laneSite.survivesKills},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		passed := t.Run(c.name, func(t *testing.T) {
 			s := laneSite{b, t, b.ours.backend, b.ours.replica}
 			b.guard(t, func() { s.awaitLanes(); c.run(s); s.awaitEqual() })
 		})
+		if !passed { // the site may be broken
+			return
+		}
 	}
 
 	aborted := func(line string) bool {
@@ -63,7 +69,7 @@ func TestLanes(t *testing.T) {
 }
 
 func (s laneSite) await(what string, done func() bool) {
-	if !await(finalLimit, done) {
+	if !await(laneLimit, done) {
 		fail(stopped, "waiting until "+what)
 	}
 }
@@ -142,7 +148,7 @@ func picture(c *imapline.Conn) string {
 
 func (s laneSite) awaitEqual() {
 	backend, replica := s.session(s.backend), s.session(s.replica)
-	if !await(finalLimit, func() bool { return picture(backend) == picture(replica) }) {
+	if !await(laneLimit, func() bool { return picture(backend) == picture(replica) }) {
 		fail(stopped, fmt.Sprintf("the servers differ:\n%s\n\n%s", picture(backend), picture(replica)))
 	}
 }
@@ -285,8 +291,8 @@ func (s laneSite) survivesKills() {
 	restart := func(ids ...string) {
 		for _, id := range ids {
 			must(cluster.Kill(id))
-			must(cluster.Restart(context.Background(), id))
 		}
+		must(cluster.StartAll(ids))
 	}
 	faults := []func(){
 		func() { must(s.backend.KillSyncWatch()); must(s.backend.StartSyncWatch()) },
