@@ -188,14 +188,7 @@ func (l *syncLog) compact(take func(string), unconfirmed func() []string) (err e
 	if err := l.log.readAll(take); err != nil {
 		return err
 	}
-	lines := unconfirmed()
-	for _, step := range []func() error{
-		func() error { _, err := l.run.size(); return err },
-		func() error { return l.log.save(lines) },
-		func() error { return l.run.Truncate(0) },
-		func() error { return l.run.save(lines) },
-		func() error { return l.log.Truncate(0) },
-	} {
+	for _, step := range l.compaction(unconfirmed()) {
 		if err := step(); err != nil {
 			return fmt.Errorf("compacting the sync log: %w", err)
 		}
@@ -204,6 +197,17 @@ func (l *syncLog) compact(take func(string), unconfirmed func() []string) (err e
 	l.log.read = 0
 	l.kept, err = l.run.size()
 	return err
+}
+
+// compaction returns steps after each of which the lines are in one of the files.
+func (l *syncLog) compaction(lines []string) []func() error {
+	return []func() error{
+		func() error { _, err := l.run.size(); return err },
+		func() error { return l.log.save(lines) },
+		func() error { return l.run.Truncate(0) },
+		func() error { return l.run.save(lines) },
+		func() error { return l.log.Truncate(0) },
+	}
 }
 
 // release gives the log back to Cyrus's sync_client. If the files are no longer the same, it logs the unconfirmed entries again.
