@@ -33,7 +33,7 @@ func pendingChanges(n *cyrus.Node) (entries []string) {
 		data, _ := os.ReadFile(filepath.Join(n.Dir(), "conf/sync", name)) // absent if it is empty
 		entries = append(slices.Collect(strings.Lines(string(data))), entries...)
 	}
-	return slices.DeleteFunc(entries, func(entry string) bool { return strings.Contains(entry, "murder-") })
+	return slices.DeleteFunc(entries, func(entry string) bool { return entry == "\n" || strings.Contains(entry, "murder-") })
 }
 
 func readContents(n *cyrus.Node, users []string) (contents, error) {
