@@ -19,8 +19,6 @@ import (
 const (
 	// MarkerUser has no mailboxes. Its subscriptions are markers, which must not overtake any change.
 	MarkerUser = "murder-marker"
-	// EndUser is deleted at the end of a log file. Cyrus does that last (sync_support.c, sync_do_reader), and allows no such name.
-	EndUser = "murder-end;"
 
 	// Heartbeat is the longest time between two Orders.
 	Heartbeat = time.Second

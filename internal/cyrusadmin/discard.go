@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"murder/internal/csync"
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
@@ -187,7 +186,9 @@ func (c *Client) LocalRemoveUser(ctx context.Context, user mbox.UserID) error {
 // A barrier ends with the deletion of a user who cannot exist: Cyrus allows no ";" in the name of a mailbox (mboxname.c, GOODCHARS,
 // 3.2 to 3.12). sync_client replicates that as BarrierEnd.
 const (
-	BarrierUser = csync.EndUser
+	BarrierUser = "murder-end;"
 	BarrierEnd  = "APPLY UNUSER"
-	endBarrier  = `SYNCAPPLY LOCAL_UNUSER "` + BarrierUser + `"`
+	// BarrierEntry is its line in a sync log.
+	BarrierEntry = "UNUSER " + BarrierUser
+	endBarrier   = `SYNCAPPLY LOCAL_UNUSER "` + BarrierUser + `"`
 )

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"murder/internal/csync"
+	"murder/internal/cyrusadmin"
 	"murder/internal/feeder/queue"
 	"murder/internal/mbox"
 )
@@ -234,7 +235,7 @@ func (f *feeder) addLane() error {
 func (f *feeder) take(line string) {
 	e, err := queue.Parse(line, f.Namespace)
 	switch {
-	case line == "", e.Owners[0] == csync.EndUser: // of the relay's barriers without a feeder
+	case line == "", e.Owners[0] == cyrusadmin.BarrierUser: // of the relay's barriers without a feeder
 	case err != nil:
 		f.logger.Warn("skipping a line of the sync log; check that its disk is not full", "err", err)
 		f.garbled = true

@@ -12,11 +12,13 @@ import (
 	"strings"
 
 	"murder/internal/csync"
+	"murder/internal/cyrusadmin"
 	"murder/internal/feeder/queue"
 )
 
-// A batch is a log file that ends with the deletion of csync.EndUser. The lane withholds the response to that command until the
-// next file is in place, so sync_client neither sleeps nor holds a lock meanwhile (sync_client.c, do_daemon_work).
+// A batch is a log file that ends with the deletion of a user who cannot exist, which Cyrus does last (sync_support.c,
+// sync_do_reader). The lane withholds the response to that command until the next file is in place,
+// so sync_client neither sleeps nor holds a lock meanwhile (sync_client.c, do_daemon_work).
 
 const (
 	bufferSize = 32 << 10
@@ -49,7 +51,7 @@ func newLane(p *process, relay *csync.Conn, u *uploads, pipelines bool) *lane {
 }
 
 func batchText(lines []string) []byte {
-	return []byte(strings.Join(append(slices.Clip(lines), "UNUSER "+csync.EndUser), "\n") + "\n")
+	return []byte(strings.Join(append(slices.Clip(lines), cyrusadmin.BarrierEntry), "\n") + "\n")
 }
 
 // replicate runs a batch. It returns the refused commands that sync_client has not repeated with success. After an error, the
@@ -109,7 +111,9 @@ func (l *lane) nextCommand(ctx context.Context, shared bool, batch <-chan struct
 	return l.finishCommand(line.Request(), refusals)
 }
 
-func isEnd(r csync.Request) bool { return r.Kind == "APPLY UNUSER" && r.User == csync.EndUser }
+func isEnd(r csync.Request) bool {
+	return r.Kind == cyrusadmin.BarrierEnd && r.User == cyrusadmin.BarrierUser
+}
 
 // finishCommand follows a command that has been passed on. The mailbox that follows an upload gets its real response, so
 // sync_client never takes a change for done that is not.

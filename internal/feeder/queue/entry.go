@@ -31,8 +31,8 @@ func Parse(line string, ns mbox.Namespace) (Entry, error) {
 	}
 
 	e, kind := Entry{Line: line}, strings.ToUpper(kind)
-	switch kind {
-	case "USER", "UNUSER", "META", "SIEVE", "SEEN", "SUB", "UNSUB":
+	switch strings.TrimPrefix(kind, "UN") {
+	case "USER", "META", "SIEVE", "SEEN", "SUB":
 		e.Owners = [2]mbox.UserID{mbox.UserID(first), mbox.UserID(first)}
 	default: // also a kind of a later release
 		e.Owners = [2]mbox.UserID{ns.SyncOwner(mbox.Name(first)), ns.SyncOwner(mbox.Name(second))}
