@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -60,7 +61,7 @@ func BenchmarkRejoin(b *testing.B) {
 				fail(stopped, "the failover does not end")
 			}
 
-			began := time.Now()
+			began, cpuBefore := time.Now(), cpuByProgram()
 			s.repairHost(old.Name)
 			must(old.Start())
 			s.awaitAgent(old)
@@ -81,10 +82,30 @@ func BenchmarkRejoin(b *testing.B) {
 			}
 			b.ReportMetric(time.Since(began).Seconds(), "protected-s")
 			b.ReportMetric(returned.Seconds(), "return-s")
+			cpu := cpuByProgram()
+			for _, program := range []string{"murderd", "imapd", "sync_client", "sync_server"} {
+				b.ReportMetric((cpu[program] - cpuBefore[program]).Seconds(), program+"-cpu-s")
+			}
 			b.ReportMetric(slowest.Seconds(), "slowest-s")
 			b.ReportMetric(0, "ns/op")
 		})
 	}
+}
+
+// cpuByProgram adds up the CPU time of the running processes in this PID namespace. Unlike the elapsed time, it hardly depends on
+// the machine's other load.
+func cpuByProgram() map[string]time.Duration {
+	used := map[string]time.Duration{}
+	files, _ := filepath.Glob("/proc/[0-9]*/stat")
+	for _, file := range files {
+		stat, _ := os.ReadFile(file) // the process may have exited
+		if fields := strings.Fields(string(stat)); len(fields) > 14 {
+			user, _ := strconv.Atoi(fields[13]) // proc(5): in 1/100 s
+			system, _ := strconv.Atoi(fields[14])
+			used[strings.Trim(fields[1], "()")] += time.Duration(user+system) * 10 * time.Millisecond
+		}
+	}
+	return used
 }
 
 // withCrowd starts a protected pair with automatic failover. Each user has the folders, and an inbox with one message.
