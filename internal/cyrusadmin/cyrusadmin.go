@@ -24,6 +24,8 @@ type Client struct {
 	SeenSkipped []mbox.UserID
 	// Guard, if set, runs directly before replication commands are sent. Its error prevents them.
 	Guard func() error
+	// Unlogged, if set, keeps ApplyStates out of the sync log. Close closes it.
+	Unlogged SyncServer
 
 	conn  *imapclient.Conn
 	ns    mbox.Namespace

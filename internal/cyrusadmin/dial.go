@@ -69,7 +69,12 @@ func (c *Client) LoginTime() time.Duration { return c.loginTime }
 func (c *Client) Conn() *imapclient.Conn { return c.conn }
 
 // Close logs out.
-func (c *Client) Close() { c.conn.Logout() }
+func (c *Client) Close() {
+	c.conn.Logout()
+	if c.Unlogged != nil {
+		c.Unlogged.Close()
+	}
+}
 
 // Servername returns the name in the backend's greeting, "" if it has none.
 func (c *Client) Servername() mbox.Server { return ServernameIn(c.conn.Greeting) }

@@ -1,6 +1,7 @@
 package cyrussync
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -8,43 +9,78 @@ import (
 	"murder/internal/mbox"
 )
 
-// MirrorUnchanged replaces Rescue and Mirror for a root whose messages have changed on neither server since the failover. It
-// reports false for any other. It writes no note, each of which costs Cyrus connections to MUPDATE (see Journal).
-//
-// names are the root's folders on either server. entry is zero unless the root's marks are still in the journal.
-func (p *Pair) MirrorUnchanged(ctx context.Context, fo Failover, entry JournalEntry, root mbox.Name, names []mbox.Name) (bool, error) {
+// Candidate is a root for MirrorUnchanged.
+type Candidate struct {
+	Names []mbox.Name  // its folders on either server, the root first
+	Entry JournalEntry // zero unless its marks are still in the journal
+}
+
+// MirrorUnchanged replaces Rescue and Mirror for the roots whose messages have changed on neither server since the failover, and
+// returns them. It omits those with mail since a time in Unix seconds. Its round trips are shared by all candidates. It writes no
+// note, each of which costs Cyrus connections to MUPDATE (see Journal).
+func (p *Pair) MirrorUnchanged(ctx context.Context, fo Failover, candidates []Candidate, since int64) (roots []mbox.Name, _ error) {
 	if !p.Source.HasSieveFolders() { // see Folder.Replacing
-		return false, nil
+		return nil, nil
 	}
 
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	folders, err := p.Target.FoldersAmong(ctx, root, names)
-	if err != nil {
-		return false, at(p.Target, err)
+	var names []mbox.Name
+	for _, c := range candidates {
+		names = append(names, c.Names...)
 	}
-	copies, err := p.Source.FoldersAmong(ctx, root, names)
-	if err != nil {
-		return false, at(p.Source, err)
-	}
-	if len(folders) == 0 || len(folders) != len(names) || folders[0].Name != root {
-		return false, nil
+	inUse, inUseErr := p.Target.States(ctx, names)
+	copies, err := p.Source.States(ctx, names)
+	if err := cmp.Or(at(p.Target, inUseErr), at(p.Source, err)); err != nil {
+		return nil, err
 	}
 
-	had := fo.received(folders[0])
-	had.lowerTo(entry.marks)
-	shared := func(f cyrusadmin.Folder) bool { return p.ReturnedIDs.IsShared(f.UniqueID) }
-	if !slices.EqualFunc(folders, copies, had.unchanged) || slices.ContainsFunc(copies, shared) {
-		return false, nil
-	}
+	var goals []cyrusadmin.Folder
+	atTarget, atSource, found := byName(inUse), byName(copies), map[mbox.Name][]cyrusadmin.Folder{}
+	for _, c := range candidates {
+		root := c.Names[0]
+		had := fo.received(atTarget[root])
+		had.lowerTo(c.Entry.marks)
+		if slices.ContainsFunc(c.Names, func(name mbox.Name) bool {
+			old := atSource[name]
+			return !had.unchanged(atTarget[name], old) || p.ReturnedIDs.IsShared(old.UniqueID) || int64(old.LastAppend()) >= since
+		}) {
+			continue
+		}
 
-	for i, f := range folders {
-		if err := p.Source.Apply(ctx, f.Replacing(copies[i]), nil); err != nil { // the gap would hide a new delivery
-			return false, at(p.Source, err)
+		for _, name := range c.Names {
+			found[root] = append(found[root], atTarget[name])
+			goals = append(goals, atTarget[name].Replacing(atSource[name])) // the gap would hide a new delivery
 		}
 	}
-	back := &Pair{Source: p.Target, Target: p.Source}
-	err = back.copyMeta(ctx, root, folders)
-	return err == nil, err
+
+	refused, err := p.Source.ApplyStates(ctx, goals)
+	if err != nil {
+		return nil, at(p.Source, err)
+	}
+
+	var scopes []cyrusadmin.Scope
+	for root, folders := range found {
+		if !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return refused[f.Name] != nil }) {
+			roots, scopes = append(roots, root), append(scopes, scopesOf(folders)...)
+		}
+	}
+	return roots, cyrusadmin.CopySettings(ctx, p.Target, p.Source, scopes)
+}
+
+// scopesOf returns the settings of a root's folders, which begin with the root.
+func scopesOf(folders []cyrusadmin.Folder) (scopes []cyrusadmin.Scope) {
+	if user, isUser := owner(folders[0].Name); isUser {
+		scopes = append(scopes, cyrusadmin.Scope{User: user, HasInbox: true})
+	}
+	readers, _ := Readers(folders)
+	for _, user := range readers {
+		scopes = append(scopes, cyrusadmin.Scope{User: user})
+	}
+	for _, f := range folders {
+		if quota := (cyrusadmin.Scope{QuotaRoot: f.QuotaRoot}); f.QuotaRoot != "" && !slices.Contains(scopes, quota) {
+			scopes = append(scopes, quota)
+		}
+	}
+	return scopes
 }
 
 // unchanged reports whether both copies of a folder are still as the failover has found the replica's, apart from the UIDGap.

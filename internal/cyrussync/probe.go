@@ -45,6 +45,8 @@ func IsProbe(name mbox.Name) bool {
 type Probe struct {
 	// Owner distinguishes the mailboxes of Probes that may run at the same time.
 	Owner string
+	// Held, if set, reports whether a server's sync_client is known to reach no other server. There is then nothing to wait for.
+	Held func(context.Context, mbox.Server) bool
 
 	mu     sync.Mutex
 	passed map[string]time.Time // by link.key
@@ -121,7 +123,7 @@ func (r *Probe) run(ctx context.Context, links []link) (err error) {
 		defer func() { err = cmp.Or(err, DeleteProbe(ctx, l.from, name)) }()
 	}
 	for begun, first := time.Now(), true; ; first = false {
-		last := time.Since(begun) > probeWait
+		last := time.Since(begun) > probeWait || len(links) == 1 && r.Held != nil && r.Held(ctx, server(links[0].from))
 		for i, l := range links {
 			if err := l.look(ctx, probes[i], first); err != nil {
 				return err

@@ -193,7 +193,9 @@ func (t Takeover) Prepare(ctx context.Context, c *cyrusadmin.Client, root mbox.N
 	if err := relinkScripts(ctx, c, folders); err != nil {
 		return nil, err
 	}
+	var goals []cyrusadmin.Folder
 	for _, f := range folders {
+		delete(failed, f.Name)
 		goal := f
 		goal.ACL = aclFor(f, acls[f.Name])
 		if f.LastUID < marks[f.UniqueID].uid+UIDGap && !c.Namespace().IsDeleted(f.Name) {
@@ -202,20 +204,14 @@ func (t Takeover) Prepare(ctx context.Context, c *cyrusadmin.Client, root mbox.N
 			}
 			goal.LastUID, goal.ModSeq = f.LastUID+gap, f.ModSeq+uint64(gap)
 		} else if goal.ACL == f.ACL && f.Name != root {
-			delete(failed, f.Name)
 			continue
 		}
 		goal.CRC, goal.AnnotationCRC = 0, 0 // a wrong checksum is no reason to keep a user out
-		switch err := c.Apply(ctx, goal, nil); {
-		case err == nil:
-			delete(failed, f.Name)
-		case IsRefusal(err):
-			failed[f.Name] = err
-		default:
-			return nil, err
-		}
+		goals = append(goals, goal)
 	}
-	return failed, nil
+	refused, err := c.ApplyStates(ctx, goals)
+	maps.Copy(failed, refused)
+	return failed, err
 }
 
 // relinkScripts makes a server that has received a user's folders run the active script. A refusal is no reason to keep the user out.

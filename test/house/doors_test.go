@@ -53,7 +53,7 @@ var doors = map[string]int{
 	"cluster/consensus/logfile":   11,
 	"cluster/members/membership":  40,
 	"cluster/migration":           23,
-	"cluster/pairs/relay":         31,
+	"cluster/pairs/relay":         32,
 	"cluster/pairs/switchover":    11,
 	"cluster/pairs/diff":          20,
 	"cluster/pairs/zone":          10,

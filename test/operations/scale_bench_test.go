@@ -63,8 +63,9 @@ func BenchmarkRejoin(b *testing.B) {
 
 			began, cpuBefore := time.Now(), cpuByProgram()
 			s.repairHost(old.Name)
+			s.awaitAgent(old) // in the order of the units
 			must(old.Start())
-			s.awaitAgent(old)
+			old.startSync()
 			stopPush, err := old.node().Background("ctl_mboxlist", "-m") // as the manual's murder-push does
 			must(err)
 			defer stopPush()
@@ -108,7 +109,7 @@ func cpuByProgram() map[string]time.Duration {
 	return used
 }
 
-// withCrowd starts a protected pair with automatic failover. Each user has the folders, and an inbox with one message.
+// withCrowd starts a protected pair with automatic failover. Each user has the folders, and an inbox with a message from yesterday.
 func withCrowd(t testing.TB, count int, folders []string, test func(*site, []*probedUser)) {
 	count, err := strconv.Atoi(cmp.Or(os.Getenv("MURDER_FAILOVER_USERS"), strconv.Itoa(count)))
 	if err != nil {
@@ -170,17 +171,18 @@ func (s *site) fill(n *server, users []*probedUser, folders []string, created ti
 	if _, err := c.OK("SYNCAPPLY MESSAGE (%%{default %x %d}\r\n%s)", guid, len(text), text); err != nil {
 		return err
 	}
-	message := fmt.Sprintf("%%(UID 1 MODSEQ 2 GUID %x SIZE %d FLAGS () LAST_UPDATED %d INTERNALDATE %[3]d)", guid, len(text), created.Unix())
+	arrived := created.Add(-24 * time.Hour).Unix() // a restart is followed by a check of all newer files
+	message := fmt.Sprintf("%%(UID 1 MODSEQ 2 GUID %x SIZE %d FLAGS () LAST_UPDATED %d INTERNALDATE %[3]d)", guid, len(text), arrived)
 
 	const create = "t SYNCAPPLY LOCAL_MAILBOX %%(UNIQUEID %.12x MBOXNAME %s PARTITION default ACL \"%s\" OPTIONS P " +
 		"LAST_UID %d HIGHESTMODSEQ 2 CREATEDMODSEQ 1 FOLDERMODSEQ 1 RECENTUID 0 RECENTTIME 0 POP3_LAST_LOGIN 0 RECORD (%s) " +
-		"UIDVALIDITY %d LAST_APPENDDATE %[6]d)\r\n"
+		"UIDVALIDITY %d LAST_APPENDDATE %d)\r\n"
 	for batch := range slices.Chunk(users, 20) {
 		var commands []string
 		for _, user := range batch {
 			lastUID, records := 1, message
 			for _, name := range user.mailboxes(folders) {
-				commands = append(commands, fmt.Sprintf(create, sha1.Sum([]byte(name)), name, user.acl(), lastUID, records, created.Unix()))
+				commands = append(commands, fmt.Sprintf(create, sha1.Sum([]byte(name)), name, user.acl(), lastUID, records, created.Unix(), arrived))
 				lastUID, records = 0, ""
 			}
 		}

@@ -153,6 +153,10 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p pairjob.Params, p
 				return fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 			}
 			defer c.Close()
+			if point.Relayed { // so coordinators reach its sync_server
+				s.cfg.Relay.SkipSyncLog(ctx, s.admin, c)
+			}
+
 			var ready []mbox.Entry
 			for user := queue.next(); user != nil; user = queue.next() {
 				good, bad, err := s.takeOverUser(ctx, v, h, c, attempt, user)

@@ -18,6 +18,8 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/pairs/failover/decide"
 	"murder/cluster/pairs/pairjob"
+	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/replication"
 	"murder/cluster/pairs/syncrep"
 	"murder/cluster/service"
 	"murder/cluster/service/jobs"
@@ -31,6 +33,7 @@ import (
 type Config struct {
 	Backends *backends.Registry
 	Jobs     *jobs.Runner
+	Relay    *relay.Service
 	Sync     *syncrep.Service
 	// Stalled returns why changes to a server's mailboxes would block its users now, or "".
 	Stalled func(context.Context, mbox.Server) string
@@ -113,6 +116,7 @@ const movesDelay = 30 * time.Second
 // recover is the job.
 func (s *Service) recover(ctx context.Context, t *jobs.Task, p pairjob.Params) error {
 	r := &recovery{Service: s, Params: p, task: t, site: s.admin.Site()}
+	r.site.Probe.Held = r.isHeld
 	if t.Item.Data != "" {
 		if err := json.Unmarshal([]byte(t.Item.Data), &r.Checkpoint); err != nil {
 			return jobs.Permanent(err)
@@ -228,3 +232,14 @@ func (r *recovery) pass(ctx context.Context, listed []mbox.Name, successor mbox.
 
 // replacement returns the server that took the old backend's place. It may have failed over since: see lastSuccessor.
 func (r *recovery) replacement() mbox.Server { return r.host.State().Pair(r.Backend).Replacement() }
+
+// wasRelayed reports whether the old backend has replicated through the relay until its failover.
+func (r *recovery) wasRelayed() bool {
+	return replication.Last(r.host.State(), r.Backend, r.replacement()).Relayed
+}
+
+// isHeld reports whether it still does, because its sync_client waits there.
+func (r *recovery) isHeld(ctx context.Context, server mbox.Server) bool {
+	held := func(o relay.Observation) bool { return o.Standby }
+	return server == r.Backend && r.wasRelayed() && held(relay.Observe(ctx, r.host, server, held))
+}

@@ -21,6 +21,8 @@ const (
 	slowNote = 2 * time.Second
 	// transferPause follows a transfer that has left entries in the journal.
 	transferPause = 10 * time.Minute
+	// rejoinPatience is how long after a failover the journal is left to a waiting return. Notes would slow down its rejoin.
+	rejoinPatience = time.Hour
 )
 
 const errOutOfService refusal = "its backend is out of service"
@@ -46,7 +48,8 @@ func (s *Service) transferJournals(ctx context.Context, _ *lead.Term) {
 		v := s.host.State()
 		for b := range v.RegisteredBackends {
 			pair := v.Pair(b.Name)
-			if !pair.Replaced() || jobUsesJournal(v, b.Name) {
+			soon := pairjob.IsRunning(v, b.Name) && s.host.Now().Sub(time.Unix(b.FencedAt, 0)) < rejoinPatience
+			if !pair.Replaced() || jobUsesJournal(v, b.Name) || soon {
 				continue
 			}
 			fo, job := pairjob.FailoverOf(v, b.Name), lastFailoverJob(v) // a repeated failover adds entries

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"murder/cluster/admin"
@@ -18,12 +19,15 @@ import (
 // unsettledMargin covers the clocks' difference, and a pair that has recorded no Point.Settled.
 const unsettledMargin = 10 * time.Minute
 
-// findUnsettled returns since when the successor may have lost files, in Unix seconds, or -1 if it has not restarted.
+// neverUnsettled is for a successor that has not restarted.
+const neverUnsettled = math.MaxInt64
+
+// findUnsettled returns since when the successor may have lost files, in Unix seconds.
 func (r *recovery) findUnsettled(ctx context.Context, successor mbox.Server) int64 {
 	point := replication.Last(r.host.State(), r.Backend, successor)
 	since := cmp.Or(point.Settled, point.Time, point.Seen).Add(-unsettledMargin)
 	if restarted, known := r.cfg.Backends.Disks.RestartedSince(ctx, successor, since); known && !restarted {
-		return -1
+		return neverUnsettled
 	}
 	return max(since.Unix(), 0)
 }
@@ -31,7 +35,7 @@ func (r *recovery) findUnsettled(ctx context.Context, successor mbox.Server) int
 // repairFiles gives a user's messages that have lost their files on the successor those of the old backend.
 func (w *worker) repairFiles(ctx context.Context, root mbox.Name) error {
 	successor := w.replacement()
-	if home, _ := w.home(root); w.unsettled < 0 || home == "" || home != successor { // the recovery reports why there is none
+	if home, _ := w.home(root); w.unsettled == neverUnsettled || home == "" || home != successor { // the recovery reports why there is none
 		return nil
 	}
 	p, err := w.pair(ctx, successor)

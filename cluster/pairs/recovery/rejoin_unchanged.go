@@ -1,9 +1,12 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"murder/cluster/pairs/pairjob"
 	"murder/internal/cyrussync"
@@ -12,6 +15,9 @@ import (
 
 // After a short outage most users have not changed. A rejoin leaves their entries in the journal, and removes those at its end,
 // because the transfer of an entry takes longer than all its other work for such a user.
+
+// batchRoots is how many users share their round trips.
+const batchRoots = 250
 
 // loadJournal transfers the entries that the return is sure to need.
 func (r *recovery) loadJournal(ctx context.Context) (err error) {
@@ -58,11 +64,39 @@ func (t *transfer) findInPlace(ctx context.Context, journal cyrussync.Journal) (
 	return entries, nil
 }
 
+// rejoinInBatches finishes the unchanged roots, and returns them. It leaves those that repairFiles must read first.
+func (r *recovery) rejoinInBatches(ctx context.Context, roots []mbox.Name) (map[mbox.Name]bool, error) {
+	var found [workers][]mbox.Name
+	group, ctx := errgroup.WithContext(ctx)
+	for i := range workers {
+		group.Go(func() error {
+			w := r.newWorker()
+			defer w.disconnect()
+			for batch := range slices.Chunk(roots[i*len(roots)/workers:(i+1)*len(roots)/workers], batchRoots) {
+				done, err := w.mirrorUnchanged(ctx, batch, r.unsettled)
+				if isRefusal(err) { // each user's own turn reports it
+					w.disconnect()
+				} else if err = cmp.Or(err, r.task.Continue()); err != nil {
+					return err
+				} else {
+					found[i] = append(found[i], done...)
+				}
+			}
+			return nil
+		})
+	}
+	err := group.Wait()
+	done, _ := nameSets(slices.Concat(found[:]...))
+	return done, err
+}
+
 // rejoinUnchanged reports whether it has finished a user. If not, it transfers the user's postponed entry, which a recovery needs.
-func (w *worker) rejoinUnchanged(ctx context.Context, root mbox.Name) (done bool, err error) {
-	done, err = w.mirrorUnchanged(ctx, root)
-	if done || err != nil && !isRefusal(err) {
-		return done, err
+func (w *worker) rejoinUnchanged(ctx context.Context, root mbox.Name) (bool, error) {
+	switch done, err := w.mirrorUnchanged(ctx, []mbox.Name{root}, neverUnsettled); {
+	case err == nil && len(done) > 0:
+		return true, nil
+	case err != nil && !isRefusal(err):
+		return false, err
 	}
 	entry, postponed := w.postponed[root]
 	if !postponed {
@@ -78,20 +112,28 @@ func (w *worker) rejoinUnchanged(ctx context.Context, root mbox.Name) (done bool
 	return false, nil
 }
 
-func (w *worker) mirrorUnchanged(ctx context.Context, root mbox.Name) (bool, error) {
-	home, err := w.home(root)
-	intact := w.lost[root] == nil && w.unnoted[root] == nil && len(w.missing[root]) == 0 && len(w.listed[root]) > 0
-	if err != nil || !w.Rejoin || !intact || home != w.replacement() {
-		return false, err
+func (w *worker) mirrorUnchanged(ctx context.Context, roots []mbox.Name, unsettled int64) ([]mbox.Name, error) {
+	var candidates []cyrussync.Candidate
+	for _, root := range roots {
+		home, _ := w.home(root) // the recovery reports why there is none
+		intact := w.lost[root] == nil && w.unnoted[root] == nil && len(w.missing[root]) == 0 && len(w.listed[root]) > 0
+		if w.Rejoin && intact && home != "" && home == w.replacement() {
+			names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(w.listed[root], w.served[root]))))
+			names = slices.DeleteFunc(names, func(name mbox.Name) bool { return name == root })
+			candidates = append(candidates, cyrussync.Candidate{Names: slices.Insert(names, 0, root), Entry: w.postponed[root]})
+		}
 	}
-	p, err := w.pair(ctx, home)
+	if len(candidates) == 0 {
+		return nil, nil
+	}
+	p, err := w.pair(ctx, w.replacement())
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 
 	w.mirroring.RLock()
 	defer w.mirroring.RUnlock()
-	return p.MirrorUnchanged(ctx, w.failover, w.postponed[root], root, slices.Concat(w.listed[root], w.served[root]))
+	return p.MirrorUnchanged(ctx, w.failover, candidates, unsettled)
 }
 
 // dropPostponed empties the journal when no user is left to recover.

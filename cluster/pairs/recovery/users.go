@@ -42,6 +42,15 @@ func (r *recovery) users(ctx context.Context, roots map[string]mbox.Name) error 
 	if err := r.save(pairjob.StepRecovering); err != nil {
 		return err
 	}
+	var names []mbox.Name
+	for _, key := range todo {
+		names = append(names, roots[key])
+	}
+	unchanged, err := r.rejoinInBatches(ctx, names)
+	if err != nil {
+		return err
+	}
+
 	results := make([]chan error, len(todo))
 	for i := range results {
 		results[i] = make(chan error, 1)
@@ -56,7 +65,10 @@ func (r *recovery) users(ctx context.Context, roots map[string]mbox.Name) error 
 			w := r.newWorker()
 			defer w.disconnect()
 			for i := int(next.Add(1)) - 1; i < len(todo); i = int(next.Add(1)) - 1 {
-				err := w.recoverUser(ctx, roots[todo[i]], nil)
+				var err error
+				if !unchanged[names[i]] {
+					err = w.recoverUser(ctx, names[i], nil)
+				}
 				if results[i] <- err; isRefusal(err) {
 					w.disconnect()
 				} else if err != nil {
@@ -280,6 +292,9 @@ func (w *worker) pair(ctx context.Context, home mbox.Server) (*cyrussync.Pair, e
 	p, err := cyrussync.Open(ctx, w.admin.Verified(), w.Backend, home)
 	if err != nil {
 		return nil, err
+	}
+	if w.Rejoin && w.wasRelayed() { // the old backend's sync log would delay the rejoin after the next failover
+		w.cfg.Relay.SkipSyncLog(ctx, w.admin, p.Source)
 	}
 	p.Site, w.pairs[home] = w.site, p
 	return p, nil

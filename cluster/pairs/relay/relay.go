@@ -332,7 +332,11 @@ func (s *Service) forget(c *session) {
 }
 
 func (s *Service) dial(ctx context.Context, replica mbox.Server) (*csync.Replica, error) {
-	settings, err := s.admin.Settings(replica)
+	return s.dialAs(ctx, s.admin, replica)
+}
+
+func (s *Service) dialAs(ctx context.Context, login backends.Admin, replica mbox.Server) (*csync.Replica, error) {
+	settings, err := login.Settings(replica)
 	if err != nil {
 		return nil, err
 	}

@@ -59,6 +59,7 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 	}
 	if len(c.blocked()) == 0 {
 		for names := range c.sweepAll(c.backend) {
+			c.hurrySweep(c.backend) // for awaitMeasurement
 			if err := c.complete(ctx, names); err != nil {
 				return err
 			}

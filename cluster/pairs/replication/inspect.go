@@ -165,7 +165,7 @@ func (i *Inspector) awaitMeasurement(ctx context.Context, after time.Time) error
 		}
 
 		i.monitor.hurrySweep(i.backend)
-		if !sleep.For(ctx, roundEvery/8) {
+		if !sleep.For(ctx, roundEvery/20) {
 			return ctx.Err()
 		}
 	}

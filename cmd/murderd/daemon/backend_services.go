@@ -51,7 +51,8 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.pairStatus.Register(h, pairstatus.Config{Backends: registry, Pairs: &d.pairs, Monitor: &d.monitor, FenceExec: fenceExec})
 	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep, Pairs: &d.pairs,
 		Monitor: &d.monitor, Status: &d.pairStatus, FenceExec: fenceExec})
-	d.recovery.Register(h, recovery.Config{Backends: registry, Jobs: runner, Sync: &d.syncrep, Stalled: d.failover.StalledReturn})
+	d.recovery.Register(h, recovery.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
+		Stalled: d.failover.StalledReturn})
 	pairoptions.Register(h, d.syncWatch())
 	d.restored.Register(h, registry, d.failover.RepairRestored)
 	d.console.history.Register(h, pairhistory.Config{Statuses: d.pairStatus.Local,
