@@ -83,9 +83,8 @@ func BenchmarkRejoin(b *testing.B) {
 			}
 			b.ReportMetric(time.Since(began).Seconds(), "protected-s")
 			b.ReportMetric(returned.Seconds(), "return-s")
-			cpu := cpuByProgram()
-			for _, program := range []string{"murderd", "imapd", "sync_client", "sync_server"} {
-				b.ReportMetric((cpu[program] - cpuBefore[program]).Seconds(), program+"-cpu-s")
+			for program, used := range cpuByProgram() {
+				b.ReportMetric((used - cpuBefore[program]).Seconds(), program+"-cpu-s")
 			}
 			b.ReportMetric(slowest.Seconds(), "slowest-s")
 			b.ReportMetric(0, "ns/op")
@@ -93,17 +92,19 @@ func BenchmarkRejoin(b *testing.B) {
 	}
 }
 
-// cpuByProgram adds up the CPU time of the running processes in this PID namespace. Unlike the elapsed time, it hardly depends on
-// the machine's other load.
+// cpuByProgram adds up the CPU time of murderd and of Cyrus in this PID namespace, with that of their exited children.
 func cpuByProgram() map[string]time.Duration {
+	programs := map[string]string{"(murderd)": "murderd", "(master)": "cyrus", "(cyrmaster)": "cyrus", "(imapd)": "cyrus", "(lmtpd)": "cyrus",
+		"(sync_client)": "cyrus", "(sync_server)": "cyrus"}
 	used := map[string]time.Duration{}
 	files, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, file := range files {
 		stat, _ := os.ReadFile(file) // the process may have exited
-		if fields := strings.Fields(string(stat)); len(fields) > 14 {
-			user, _ := strconv.Atoi(fields[13]) // proc(5): in 1/100 s
-			system, _ := strconv.Atoi(fields[14])
-			used[strings.Trim(fields[1], "()")] += time.Duration(user+system) * 10 * time.Millisecond
+		if fields := strings.Fields(string(stat)); len(fields) > 16 && programs[fields[1]] != "" {
+			for _, field := range fields[13:17] {
+				ticks, _ := strconv.Atoi(field) // proc(5): in 1/100 s
+				used[programs[fields[1]]] += time.Duration(ticks) * 10 * time.Millisecond
+			}
 		}
 	}
 	return used
