@@ -71,7 +71,8 @@ func (r *Resolver) foldersOf(rc *recipient, poster mbox.UserID, only string) (re
 	addressed, _ := v.Get(route.Folder)
 	if route.Shared {
 		for id := range addressed.ACL.Entries {
-			if _, isUser := v.Get(ns.Inbox(mbox.UserID(id))); isUser && addressed.ACL.RightsOf(mbox.UserID(id), nil).Has(mbox.Read) {
+			inbox, _ := v.Get(ns.Inbox(mbox.UserID(id))) // the login could replace a missing one
+			if inbox.State == mbox.Active && !inbox.Missing && addressed.ACL.RightsOf(mbox.UserID(id), nil).Has(mbox.Read) {
 				reader = mbox.UserID(id)
 				break
 			}

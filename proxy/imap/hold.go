@@ -47,6 +47,9 @@ func (s *session) occupies(held func(mbox.Name) bool) bool {
 // for this session, so the session detaches as soon as its backend owes it nothing.
 func (m sessionMap) whileHeld() bool {
 	s := m.s
+	if s.owes.Load() { // after a switchover, the old server can confirm nothing
+		_ = s.say("") // the writer keeps its error
+	}
 	if s.noticeLoss(); s.sel.at != nil && !s.sel.detached && s.mustLeave() {
 		if s.sel.at.push(); !s.sel.at.busy() {
 			s.leaveBackend()

@@ -65,6 +65,9 @@ func (s *session) rename(c *command) error {
 			raw := appendName(appendName([]byte(tag+" RENAME"), from), to)
 			return append(raw, "\r\n"...)
 		})
+		if strings.EqualFold(from, "INBOX") && s.cfg.Replication.Synchronous(e.Location.Server()) {
+			err = explainLostMove(err, e.Name)
+		}
 		if err == nil && mupdateFailed(x.tagged) {
 			old, made := s.stoppedAt(before, e, name, complaint)
 			s.rollBack(e.Location.Server(), old, made)

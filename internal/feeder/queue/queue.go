@@ -193,11 +193,17 @@ func (q *Queue) begin(b Batch, now time.Time) Batch {
 	}
 
 	slices.SortFunc(items, func(a, b *item) int { return cmp.Compare(a.position, b.position) })
+	var rest []string
 	for _, it := range slices.Compact(items) {
-		if it.position <= b.end {
+		switch {
+		case it.position > b.end:
+		case it.Appended != "": // first, so that the replica gets a moved message before it expunges the original
 			b.Lines = append(b.Lines, it.Line)
+		default:
+			rest = append(rest, it.Line)
 		}
 	}
+	b.Lines = append(b.Lines, rest...)
 
 	q.count(b, 1)
 	return b

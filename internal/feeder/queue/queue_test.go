@@ -208,6 +208,16 @@ func TestBarrierOvertakesBacklog(t *testing.T) {
 	}
 }
 
+func TestTargetOfAMoveComesFirst(t *testing.T) {
+	q := New(marker)
+	for _, line := range []string{"MAILBOX user.a", "DOUBLEMAILBOX user.a user.a.x", "APPEND user.a.x"} {
+		q.Add(entry(t, line), start)
+	}
+	if got := all(q, start.Add(settleTime))[0].Lines; len(got) != 3 || got[0] != "APPEND user.a.x" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestFailingOwnerIsNamedAndSpacedOut(t *testing.T) {
 	q, now := New(marker), start.Add(settleTime)
 	q.Add(entry(t, "MAILBOX user.a"), start)
