@@ -76,11 +76,17 @@ func (l *lane) replicate(ctx context.Context, b queue.Batch) (refused []csync.Re
 		}
 	}
 
-	// On a named channel, Cyrus logs a locked mailbox again, and reports success (sync_support.c, do_mailboxes).
-	if _, err := os.Lstat(l.log); !errors.Is(err, os.ErrNotExist) {
+	if l.hasDeferred() {
 		return nil, errDeferred
 	}
 	return slices.Collect(maps.Keys(refusals)), l.toRelay.Flush()
+}
+
+// hasDeferred is true if Cyrus has logged a locked mailbox again. On a named channel it then continues as after a success
+// (sync_support.c, do_mailboxes), even with the deletion of a renamed user's old name.
+func (l *lane) hasDeferred() bool {
+	_, err := os.Lstat(l.log)
+	return !errors.Is(err, os.ErrNotExist)
 }
 
 func (l *lane) nextCommand(ctx context.Context, shared bool, batch <-chan struct{}, refusals map[csync.Request]bool) error {
@@ -93,6 +99,8 @@ func (l *lane) nextCommand(ctx context.Context, shared bool, batch <-chan struct
 	case isEnd(r) && !shared: // otherwise the relay first waits for a rename in progress
 		l.parked = true
 		return nil
+	case strings.HasPrefix(r.Kind, "APPLY UN") && l.hasDeferred():
+		return errDeferred
 	case r.Kind == "APPLY RESERVE":
 		guids := reserved(line.Head)
 		isNew := l.uploads.claim(ctx, guids, batch)

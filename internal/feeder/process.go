@@ -18,6 +18,8 @@ import (
 
 const (
 	channelPrefix = "murder-lane-"
+	// ownSocket is the same text in all lanes. Cyrus names a user's lock file after it, and never removes that (sync_support.c, sync_lock).
+	ownSocket = "/proc/self/cwd/socket"
 	// exitLimit is how long sync_client has to finish a write to a mailbox.
 	exitLimit = time.Second
 )
@@ -50,7 +52,8 @@ func startProcess(ctx context.Context, client Client, dir string, number int, li
 
 	running, cancel := context.WithCancel(ctx)
 	cmd := exec.CommandContext(running, client.Path)
-	cmd.Args, cmd.Env = slices.Concat(client.Args, []string{"-n", channel, "-S", ln.Addr().String()}), client.Env
+	cmd.Args, cmd.Env = slices.Concat(client.Args, []string{"-n", channel, "-S", ownSocket}), client.Env
+	cmd.Dir = filepath.Dir(p.log)
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, exitLimit
 	cmd.SysProcAttr = diesWithParent()
 	if err := cmd.Start(); err != nil {

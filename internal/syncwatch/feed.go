@@ -9,8 +9,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -25,6 +27,7 @@ const (
 	feedRetry = time.Second
 	// takeoverGap is above the ten seconds after which the master forgets an exit of sync_client.
 	takeoverGap = 12 * time.Second
+	signalPoll  = 500 * time.Millisecond
 	killLimit   = 5 * time.Second
 )
 
@@ -41,9 +44,18 @@ func Feed(ctx context.Context, pid int, log *slog.Logger) {
 		}
 
 		var stopped time.Time
-		stop := server.StopClient
-		server.StopClient = func() error { stopped = time.Now(); return stop() }
-		started, err := feeder.Run(ctx, server, log)
+		running, interrupt := context.WithCancelCause(ctx)
+		kill, watch := server.StopClient, sync.OnceFunc(func() {
+			go func() { interrupt(cyrus(pid).awaitSignal(running)) }()
+		})
+		server.StopClient = func() error {
+			defer watch()
+			stopped = time.Now()
+			return kill()
+		}
+		started, err := feeder.Run(running, server, log)
+		interrupt(nil)
+
 		switch {
 		case started && stopped.IsZero(): // it would probably fail again
 			pause = takeoverGap
@@ -98,6 +110,34 @@ func (m *master) clientCommand() (feeder.Client, error) {
 	path, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", m.client))
 	// The environment has CYRUS_ISDAEMON, without which -r would fork (sync_client.c, main).
 	return feeder.Client{Path: path, Args: split("cmdline"), Env: split("environ")}, err
+}
+
+// awaitSignal returns when the sync_client that waits for the feeder's lock has woken up. Only a signal does that, as when Cyrus is
+// stopped or reloaded. The master would wait for that process for ever (master.c, begin_shutdown).
+func (c cyrus) awaitSignal(ctx context.Context) error {
+	m, last := &master{Process: &os.Process{Pid: int(c)}}, map[int]string{}
+	for sleep.For(ctx, signalPoll) {
+		if err := m.refreshClient(); err != nil || last[m.client] == "" && !hasLogOpen(m.client) {
+			continue
+		}
+
+		_, count, _ := strings.Cut(readProc(m.client, "status"), "\nvoluntary_ctxt_switches:") // proc_pid_status(5)
+		count, _, _ = strings.Cut(count, "\n")
+		if before := last[m.client]; before != "" && count != "" && count != before {
+			return errors.New("Cyrus's master has signalled its sync_client")
+		}
+		last = map[int]string{m.client: count}
+	}
+	return nil
+}
+
+// hasLogOpen is true from just before the lock (sync_log.c, sync_log_reader_begin).
+func hasLogOpen(pid int) bool {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
+	return slices.ContainsFunc(files, func(file string) bool {
+		target, _ := os.Readlink(file)
+		return filepath.Base(target) == "log-run"
+	})
 }
 
 // killClient uses SIGKILL, because a process that waits for a lock ignores SIGTERM (lock_fcntl.c, lock_setlock).

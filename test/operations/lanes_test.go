@@ -298,6 +298,12 @@ func (s laneSite) survivesKills() {
 		func() { must(s.backend.KillSyncWatch()); must(s.backend.StartSyncWatch()) },
 		func() { must(s.backend.StallReplication()); must(s.backend.ResumeReplication()) },
 		func() { restart(s.backend.Name) },
+		func() {
+			signalled := func() int { return strings.Count(s.backend.SyncWatchLog(), "has signalled") }
+			before := signalled()
+			must(s.backend.Reload())
+			s.await("the feeder lets Cyrus's sync_client end", func() bool { return signalled() > before })
+		},
 		func() { restart(coordinators...) },
 	}
 

@@ -46,7 +46,7 @@ func (c *session) hasLeft(v *fsm.View, name mbox.Name) bool {
 	return inbox.Location.Server() == c.backend || isShared(c.admin.Namespace(), string(name))
 }
 
-// followLeftovers takes a command before it is forwarded. It changes the replica only at a marker, when no batch is under way.
+// followLeftovers takes a command before it is forwarded. It changes the replica only at a marker, which follows the earlier batches.
 func (c *session) followLeftovers(r csync.Request) {
 	v := c.host.State()
 	if v.SyncMode(c.backend) == fsm.SyncOff || r.Kind == "APPLY RESERVE" || r.Kind == "APPLY RENAME" { // the listing outlasts these

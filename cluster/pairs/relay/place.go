@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"murder/cluster/consensus/lineage"
 	"murder/fsm"
+	"murder/internal/csync"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
@@ -66,7 +68,13 @@ type placement struct {
 }
 
 // withPlacement does nothing before Cyrus 3.6, where each lookup by ID lists all mailboxes. That leaves only releaseID.
+//
+// A repair renames folders by their names, so no lane may give one of those to another folder meanwhile.
 func (c *session) withPlacement(do func(context.Context, *placement) error) error {
+	placing := c.placing()
+	placing.Lock()
+	defer placing.Unlock()
+
 	return c.withPair(func(ctx context.Context, backend, replica *cyrusadmin.Client) error {
 		if !backend.HasSieveFolders() || !replica.HasSieveFolders() {
 			return nil
@@ -76,6 +84,21 @@ func (c *session) withPlacement(do func(context.Context, *placement) error) erro
 		}
 		return do(ctx, &placement{session: c, source: backend, target: replica})
 	})
+}
+
+func (c *session) placing() *sync.RWMutex {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return &c.historyOf(c.backend).placing
+}
+
+// awaitPlacement takes a command before it is forwarded, and delays one that adds a name.
+func (c *session) awaitPlacement(r csync.Request) {
+	if r.Kind == "APPLY RENAME" || r.Kind == "APPLY MAILBOX" && !c.lookup.hasListed(r) {
+		placing := c.placing()
+		placing.RLock()
+		defer placing.RUnlock()
+	}
 }
 
 func (p *placement) place(ctx context.Context, name mbox.Name) error {

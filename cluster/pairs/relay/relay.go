@@ -94,6 +94,7 @@ type history struct {
 	leftovers   []leftover
 
 	removingHollow sync.Mutex
+	placing        sync.RWMutex // see withPlacement
 
 	sharedRetries sharedRetries
 

@@ -21,6 +21,7 @@ func (c *session) repairBefore(r csync.Request) {
 	}
 	c.avoidCrash(r)
 	c.placeOrphan(r)
+	c.awaitPlacement(r)
 }
 
 // withPair logs in to both servers as their administrator.

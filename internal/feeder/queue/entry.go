@@ -15,6 +15,8 @@ type Entry struct {
 	Owners   [2]mbox.UserID
 	Renames  bool
 	Appended mbox.Name // the mailbox, if it has new mail
+	// Alone replaces Line in a retry, if that also names another owner's mailbox, which may be the cause of the failure.
+	Alone string
 }
 
 // Parse reads a line as Cyrus does (sync_log.c, sync_log_reader_getitem; sync_support.c, sync_do_reader).
@@ -38,9 +40,13 @@ func Parse(line string, ns mbox.Namespace) (Entry, error) {
 		e.Owners = [2]mbox.UserID{ns.SyncOwner(mbox.Name(first)), ns.SyncOwner(mbox.Name(second))}
 	}
 
-	e.Renames = kind == "RENAME"
-	if kind == "APPEND" {
+	switch {
+	case kind == "RENAME":
+		e.Renames = true
+	case kind == "APPEND":
 		e.Appended = mbox.Name(first)
+	case kind == "DOUBLEMAILBOX" && e.Owners[0] != e.Owners[1]: // the source of a copy is named only to save the upload
+		e.Owners[0], e.Alone = e.Owners[1], "MAILBOX "+quote(second)
 	}
 	return e, nil
 }
@@ -60,11 +66,11 @@ func Line(s mbox.Stored, ns mbox.Namespace) string {
 	if name == "" {
 		return ""
 	}
-	return kind + " " + Quote(name)
+	return kind + " " + quote(name)
 }
 
-// Quote writes a name as Cyrus does (sync_log.c, sync_quote_name), so that a repeated line is recognized.
-func Quote(name string) string {
+// quote writes a name as Cyrus does (sync_log.c, sync_quote_name), so that a repeated line is recognized.
+func quote(name string) string {
 	if name != "" && !strings.ContainsAny(name, "\\\"{} \t()") {
 		return name
 	}

@@ -12,7 +12,7 @@ func TestOwners(t *testing.T) {
 		`MAILBOX example.org!user.a^b.Sent`:                     {"a.b@example.org", "a.b@example.org"},
 		`SEEN a.b@example.org user.c`:                           {"a.b@example.org", "a.b@example.org"},
 		`RENAME "x.org!user.a.b c" x.org!DELETED.user.a.b.5F00`: {"a@x.org", "a@x.org"},
-		`DOUBLEMAILBOX user.a "news.\{1\}"`:                     {"a", ""},
+		`DOUBLEMAILBOX user.a "news.\{1\}"`:                     {"", ""},
 		`UNMAILBOX DELETED.news.5F00`:                           {"", ""},
 		`ANNOTATION ""`:                                         {"", ""},
 		`QUOTA user.a.100%*`:                                    {"a", "a"},

@@ -199,6 +199,8 @@ func (q *Queue) begin(b Batch, now time.Time) Batch {
 		case it.position > b.end:
 		case it.Appended != "": // first, so that the replica gets a moved message before it expunges the original
 			b.Lines = append(b.Lines, it.Line)
+		case b.Retry && it.Alone != "":
+			rest = append(rest, it.Alone)
 		default:
 			rest = append(rest, it.Line)
 		}

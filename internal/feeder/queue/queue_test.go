@@ -142,7 +142,7 @@ func TestEveryOrderOfEvents(t *testing.T) {
 	for _, script := range [][]string{
 		{"MAILBOX user.a", "MAILBOX user.b", "RENAME user.a.x user.b.x", "UNUSER a"},
 		{"MAILBOX user.a", "SUB marker 1", "MAILBOX user.a", "SUB marker 2"},
-		{"DOUBLEMAILBOX user.a shared", "RENAME user.b.x shared.x", "SUB marker 1", "RENAME user.b.x shared.x"},
+		{"RENAME user.a.x shared.y", "RENAME user.b.x shared.x", "SUB marker 1", "RENAME user.b.x shared.x"},
 	} {
 		var explore func(path []int)
 		explore = func(path []int) {
@@ -215,6 +215,17 @@ func TestTargetOfAMoveComesFirst(t *testing.T) {
 	}
 	if got := all(q, start.Add(settleTime))[0].Lines; len(got) != 3 || got[0] != "APPEND user.a.x" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestCopyDoesNotSpreadAFailure(t *testing.T) {
+	q, now := New(marker), start.Add(settleTime)
+	q.Add(entry(t, "MAILBOX corrupt"), start)
+	q.Add(entry(t, "DOUBLEMAILBOX news user.a"), start)
+
+	q.Finish(all(q, now)[1], false, now)
+	if got := all(q, now)[0].Lines; !slices.Equal(got, []string{"MAILBOX user.a"}) {
+		t.Errorf("the retry has %q", got)
 	}
 }
 
