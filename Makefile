@@ -180,9 +180,9 @@ test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new se
 test-outages: ## each coordinator off, hung and cut off under load, on CYRUS_RELEASE (3.10); needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 25m -v -run '^TestOutages$$' ./test/operations/
 
-test-durable: ## synchronous replication loses no mail in KILLS (50) kills or with a whole zone, on DURABLE_RELEASES (3.10); needs root and test-deps
+test-durable: ## synchronous replication loses and duplicates nothing in KILLS (50) kills or with a whole zone, on DURABLE_RELEASES (3.10); needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
-		MURDER_CYRUS=$$release MURDER_KILLS=$(KILLS) $(TEST_CYRUS) -timeout 20m -v -run '^TestDurable' ./test/operations/ || status=1; done; exit $$status
+		MURDER_CYRUS=$$release MURDER_KILLS=$(KILLS) $(TEST_CYRUS) -timeout 30m -v -run '^TestDurable' ./test/operations/ || status=1; done; exit $$status
 
 test-unattended: ## hosts and zones fail over and rejoin without an operator, on DURABLE_RELEASES (3.10); needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \

@@ -44,6 +44,7 @@ type Node struct {
 	moreImapd, moreCyrus string     // see Extend
 	spoolStates          string     // a directory; see MountSpool
 	watch                *syncWatch // nil without RunSyncWatch
+	inMemory             bool       // see MountMemory
 }
 
 // mupdate is the MUPDATE server that this node is told; empty for a master.

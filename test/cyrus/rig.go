@@ -260,6 +260,9 @@ func (r *Rig) Close() {
 		if n.spoolStates != "" {
 			_ = n.spoolScript(unmountSpoolScript, SpoolGone) // at the latest, it goes with the mount namespace
 		}
+		if n.inMemory {
+			_ = exec.Command("umount", "--lazy", n.dir).Run() // likewise
+		}
 	}
 	if r.log != nil {
 		r.log.close()

@@ -42,6 +42,15 @@ mv -T "$states/next" "$states/current"
 	unmountSpoolScript = `umount --lazy "$states/read-only" "$spool"`
 )
 
+// MountMemory moves all of a new node's files into memory. The test needs its own mount namespace.
+func (n *Node) MountMemory() error {
+	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "mode=755", "node", n.dir).CombinedOutput(); err != nil {
+		return fmt.Errorf("mounting %s: %w: %s", n.dir, err, out)
+	}
+	n.inMemory = true
+	return n.configure()
+}
+
 // MountSpool gives a new node's default partition its own file system, in memory. The test needs its own mount namespace.
 func (n *Node) MountSpool() error {
 	n.spoolStates = filepath.Join(n.rig.Dir, n.Name+"-spool")

@@ -240,12 +240,14 @@ func (s *site) failOverSynchronous(n *server, line pair) {
 			fail(untrue, fmt.Sprintf("the failover of %s was safe, but %s lacks %s", n.Name, replica.Name, n.stranded))
 		}
 		s.endUnprotected(guarantee{n, replica})
+		s.checkSuccessor(n, replica)
 		s.awaitShown(untrue, n, replica, func(m *message) bool {
 			return slices.Contains(served, m) && !slices.Contains(elsewhere, m)
 		})
 	} else if after != nil || len(n.stranded) > 0 {
 		s.awaitLostMail(n)
 	}
+	s.forgetObjects(n)
 }
 
 // verdictOf returns the verdict in a backend's line, or nil.

@@ -7,6 +7,8 @@
 //   - with sync=require, the replica has each message when it is acknowledged, and shows it after a failover;
 //   - whenever the cluster says that a pair is protected, or that no acknowledged mail is missing, the replica has it all;
 //   - otherwise trace lists the deliveries that have one copy, and doctor reports lost mail after the failover;
+//   - after a safe failover, or a switchover, clients see every other acknowledged change too (on real Cyrus: see begin-changes);
+//   - the retry of a message that its user already has adds no copy (on real Cyrus);
 //   - a move switches a user only when the target's replica has their earlier mail;
 //   - no mail for an existing user bounces;
 //   - no user can read another's mail without a right to it;

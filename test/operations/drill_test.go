@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/cyrus"
 	"murder/test/kit/lmtpline"
 	"murder/test/kit/mailuser"
 )
@@ -38,7 +37,7 @@ type drill struct {
 }
 
 // A zone vanishes under load with the leader, a frontend and both active backends, one of which loses its disks. After the
-// failover, and again after the zone's return, every user works and has all acknowledged mail.
+// failover, and again after the zone's return, every user works and has all acknowledged mail and changes.
 func TestDurableZoneLoss(t *testing.T) {
 	bin := programs(t)
 	defer reserveHosts(t)()
@@ -142,11 +141,11 @@ func (d drill) checkPairs() {
 	}
 
 	d.awaitProtected(d.servers[:2]...)
-	replicas := map[string]string{}
+	replicas := map[string]*server{}
 	for _, user := range userNames {
-		replicas[user] = d.server(d.pairOf(d.home(user)).Replica).addr(cyrus.IMAPPort)
+		replicas[user] = d.server(d.pairOf(d.home(user)).Replica)
 	}
-	d.checkLedger(d.ledger, replicas)
+	d.checkLedger(d.ledger, d.objects.all, replicas)
 }
 
 // prepareDrill sets the site up as docs/guides/zones.md says, and returns its users.

@@ -39,6 +39,6 @@ func TestFindsEarlyAcknowledgements(t *testing.T) {
 	})
 	t.Run("seed", func(t *testing.T) { expect(t, run(bin, generate(syncSeed)), early) })
 	t.Run("kills", func(t *testing.T) {
-		expect(t, withSite(bin, config{"replicas": "2"}, func(s *site) { s.killRepeatedly("require", 10, seed.From(1)) }), destroyed)
+		expect(t, killUnderAllChanges(t, bin, "require", 10, seed.From(1)), destroyed)
 	})
 }

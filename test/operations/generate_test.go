@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 
 	"murder/test/kit/seed"
 )
@@ -34,6 +35,30 @@ type generator struct {
 
 // generate returns the script of a seed. Few have separate hosts, because such a site costs several times as much.
 func generate(from uint64) script { return draw(from, from%5 == 0).script }
+
+// withChanges adds every kind of change before most times that a synchronous pair's backend fails or switches over, and one kind just
+// after its replication has broken.
+func withChanges(sc script, from uint64) script {
+	if !sc.config.synchronous() {
+		return sc
+	}
+
+	random := seed.From(from)
+	var steps []step
+	for _, st := range sc.steps {
+		switch {
+		case len(st) < 2 || !strings.HasPrefix(st[1], "be"):
+			steps = append(steps, st)
+		case st[0] == "stop-replication" || st[0] == "break-log":
+			steps = append(steps, step{"begin-changes", st[1]}, st, step{"end-changes", st[1], scriptedKinds[random.IntN(len(scriptedKinds))]})
+		case slices.Contains([]string{"kill", "kill-midway", "hang", "lose-disk", "power-off", "freeze", "switch-over"}, st[0]) && random.IntN(3) > 0:
+			steps = append(steps, step{"begin-changes", st[1]}, step{"end-changes", st[1], "all"}, st)
+		default:
+			steps = append(steps, st)
+		}
+	}
+	return script{sc.config, steps}
+}
 
 // newGenerator draws a configuration.
 func newGenerator(from uint64) *generator {

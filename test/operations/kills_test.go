@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -15,7 +16,8 @@ import (
 	"murder/test/kit/seed"
 )
 
-// Whenever a backend dies under load, its replica has every acknowledged message. Each mode gets half of the kills.
+// Whenever a backend dies under load, its replica has every acknowledged message and change, and no message is stored twice.
+// Each mode gets half of the kills.
 func TestDurableKills(t *testing.T) {
 	kills, err := strconv.Atoi(cmp.Or(os.Getenv("MURDER_KILLS"), "50"))
 	if err != nil {
@@ -26,48 +28,82 @@ func TestDurableKills(t *testing.T) {
 	for _, mode := range []string{"prefer", "require"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
-			rnd := seed.From(seed.Take(t))
-			withSite(bin, config{"replicas": "2"}, func(s *site) {
-				t.Logf("Cyrus %s, %s, %d kills: %s", s.servers[0].node().Release(), mode, each, s.killRepeatedly(mode, each, rnd))
-			}).report(t)
+			killUnderAllChanges(t, bin, mode, each, seed.From(seed.Take(t))).report(t)
 		})
 	}
 }
 
-// killRepeatedly kills be1 and be2 in turn, and reads the replica before the backend runs again. That shows what the loss of
-// its disk would cost, without a new copy in each round. The last round does erase the disk, and fails over.
+func killUnderAllChanges(t *testing.T, bin, mode string, kills int, rnd *rand.Rand) outcome {
+	defer reserveHosts(t)()
+	return withSiteOn(&realPlatform{bin: bin, http: cyrus.HasHTTP(), inMemory: true}, config{"hosts": "agents", "replicas": "2"}, func(s *site) {
+		t.Logf("Cyrus %s, %s, %d kills: %s", s.servers[0].node().Release(), mode, kills, s.killRepeatedly(mode, kills, rnd))
+	})
+}
+
+// killRepeatedly kills the two backends in turn, and reads the replica before the backend runs again. That shows what the loss of
+// its disk would cost, without a new copy in each round. Every fifth round, and the last, does erase the disk, and fails over.
 func (s *site) killRepeatedly(mode string, kills int, rnd *rand.Rand) audit {
 	s.commandLimit = finalLimit
-	users, backends, replicas := []string{"ann", "cat"}, s.servers[:2], s.servers[2:]
+	users, backends, replicas := []string{"ann", "cat"}, slices.Clone(s.servers[:2]), slices.Clone(s.servers[2:])
 	l := newLedger()
 	writers := s.writersOf(l, users[0], users[1])
 	s.protect(mode, backends...)
 
-	var victim *server
-	for round := range kills {
-		if victim != nil {
-			s.boot(victim)
-			s.awaitProtected(backends...)
-		}
-
-		dead, alive := round%2, 1-round%2
-		victim = backends[dead]
+	for round := 1; ; round++ {
+		dead, alive := 1-round%2, round%2
+		victim, losesDisk, first := backends[dead], (kills-round)%5 == 0, len(s.objects.all)
 		patience := 300 * time.Millisecond
-		if (kills-round)%5 == 1 { // not in each round, because a frontend takes ten seconds to give up
+		if losesDisk { // not in each round, because a frontend takes ten seconds to give up
 			patience = resumeLimit
 		}
-		s.killUnderLoad(victim, writers, patience, rnd)
-		a := s.checkLedger(l, map[string]string{
-			users[dead]:  replicas[dead].addr(cyrus.IMAPPort),
-			users[alive]: backends[alive].addr(cyrus.IMAPPort),
-		})
-		s.note(fmt.Sprintf("after kill %d: %s", round+1, a))
-	}
 
-	victim.erase()
-	s.mustFailOver(victim)
-	s.doctor() // with require, it says how to accept mail without a replica
-	return s.resumeAndCheck(l, writers)
+		s.killWhileProtected(victim, writers, patience, rnd)
+		s.note(fmt.Sprint("after kill ", round))
+		s.note(s.checkLedger(l, s.objects.all[first:], map[string]*server{users[dead]: replicas[dead], users[alive]: backends[alive]}).String())
+
+		if losesDisk {
+			victim.erase()
+			s.mustFailOver(victim)
+			s.checkLedger(l, s.objects.all, map[string]*server{users[0]: nil, users[1]: nil})
+			backends[dead], replicas[dead] = replicas[dead], victim
+		}
+		if round == kills {
+			s.doctor() // with require, it says how to accept mail without a replica
+			return s.resumeAndCheck(l, writers)
+		}
+
+		s.boot(victim)
+		if losesDisk {
+			s.rejoin(victim)
+		}
+		s.awaitProtected(backends...)
+	}
+}
+
+// rejoin makes a server that has failed over its successor's replica.
+func (s *site) rejoin(n *server) {
+	isReplica := func(p pair) bool { return p.State == "active" && p.Replica == n.Server }
+	if !await(resumeLimit, func() bool {
+		return slices.ContainsFunc(s.pairs(), isReplica) || s.operate("backend", "return", n.Server, "--rejoin")
+	}) {
+		fail(stopped, n.Name+" does not rejoin")
+	}
+}
+
+// killWhileProtected repeats a kill that proves nothing: on an overloaded machine, prefer may have stopped waiting for the replica.
+func (s *site) killWhileProtected(n *server, writers []*writer, patience time.Duration, rnd *rand.Rand) {
+	for range 3 {
+		s.killUnderLoad(n, writers, patience, rnd)
+		line := s.pairOf(n)
+		if line.Sync == "require" || line.Protection.Status == "in" {
+			return
+		}
+
+		s.note(fmt.Sprintf("the pair was not protected: %+v", line.Protection))
+		s.boot(n)
+		s.awaitProtected(n)
+	}
+	fail(stopped, n.Name+" does not stay protected under load")
 }
 
 // killUnderLoad returns when each interrupted write has its reply, or its client has lost patience.
@@ -77,16 +113,23 @@ func (s *site) killUnderLoad(n *server, writers []*writer, patience time.Duratio
 	defer tr.abort()
 	tr.awaitProgress()
 
-	if rnd.IntN(3) == 0 { // the new sync_client begins with a half-done log
+	switch rnd.IntN(6) {
+	case 0, 1: // the new sync_client begins with a half-done log
 		s.note("the replication connection is reset")
 		n.endSync()
 		n.startSync()
+	case 2:
+		s.note("sync-watch is killed")
+		must(n.node().KillSyncWatch())
+		must(n.node().StartSyncWatch())
+		tr.awaitProgress()
+		s.awaitProtected(n) // prefer may have accepted mail without a flush
 	}
 	time.Sleep(time.Duration(rnd.IntN(500)) * time.Millisecond)
 
 	s.note("kill " + n.Name)
-	n.endSync() // not s.kill, which lets the replica catch up
-	n.Kill()
+	n.Kill() // not s.kill, which lets the replica catch up
+	n.endSync()
 
 	defer time.AfterFunc(patience, tr.disconnect).Stop()
 	tr.finish()
@@ -99,9 +142,9 @@ func (s *site) resumeAndCheck(l *ledger, writers []*writer) audit {
 	tr.awaitProgress()
 	tr.finish()
 
-	addrs := map[string]string{}
+	at := map[string]*server{}
 	for _, w := range writers {
-		addrs[w.user] = s.frontend("imap")
+		at[w.user] = nil
 	}
-	return s.checkLedger(l, addrs)
+	return s.checkLedger(l, s.objects.all, at)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 )
 
 // place is a folder of a user.
@@ -34,11 +35,11 @@ type ledger struct {
 
 func newLedger() *ledger { return &ledger{receipts: map[copyOf]receipt{}} }
 
-func (l *ledger) newID() string {
+func (l *ledger) newNumber() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ids++
-	return fmt.Sprint("w", l.ids)
+	return l.ids
 }
 
 func (l *ledger) record(c copyOf, r receipt) {
@@ -58,7 +59,8 @@ func (l *ledger) recordBounce(reply string) {
 type audit struct {
 	byKind     map[string]int // acknowledged messages
 	lost       []copyOf
-	duplicates int
+	notMoved   []copyOf // the originals of acknowledged MOVEs
+	duplicates []copyOf
 }
 
 // compare takes the number of times that each message was found. The writers must have stopped.
@@ -66,12 +68,18 @@ func (l *ledger) compare(found map[copyOf]int) audit {
 	a := audit{byKind: map[string]int{}}
 	for c, r := range l.receipts {
 		a.byKind[r.kind]++
-		count := found[c] + found[copyOf{c.id, r.movingTo}]
-		if count == 0 {
+		if found[c]+found[copyOf{c.id, r.movingTo}] == 0 {
 			a.lost = append(a.lost, c)
-			continue
 		}
-		a.duplicates += count - 1 + found[copyOf{c.id, r.movedFrom}]
+		if original := (copyOf{c.id, r.movedFrom}); found[original] > 0 {
+			a.notMoved = append(a.notMoved, original)
+		}
+	}
+
+	for c, count := range found { // only an MTA sends a message again
+		if count > 1 {
+			a.duplicates = append(a.duplicates, c)
+		}
 	}
 	return a
 }
@@ -81,24 +89,23 @@ func (a audit) String() string {
 	for _, count := range a.byKind {
 		total += count
 	}
-	return fmt.Sprintf("%d acknowledged, %d lost, %d duplicates; by kind: %v", total, len(a.lost), a.duplicates, a.byKind)
+	return fmt.Sprintf("%d acknowledged, %d lost, %d duplicates; by kind: %v", total, len(a.lost), len(a.duplicates), a.byKind)
 }
 
 func TestLedgerFollowsAMove(t *testing.T) {
 	source, target := copyOf{"w1", place{"ann", "Source"}}, copyOf{"w1", place{"cat", "Moved"}}
 	for _, c := range []struct {
-		acknowledged bool
-		found        map[copyOf]int
-		lost         []copyOf
-		duplicates   int
+		acknowledged               bool
+		found                      map[copyOf]int
+		lost, notMoved, duplicates []copyOf
 	}{
-		{false, map[copyOf]int{source: 1}, nil, 0},
-		{false, map[copyOf]int{target: 1}, nil, 0},
-		{false, map[copyOf]int{source: 1, target: 1}, nil, 1},
-		{false, nil, []copyOf{source}, 0},
-		{true, map[copyOf]int{target: 1}, nil, 0},
-		{true, map[copyOf]int{source: 1, target: 2}, nil, 2},
-		{true, map[copyOf]int{source: 1}, []copyOf{target}, 0},
+		{false, map[copyOf]int{source: 1}, nil, nil, nil},
+		{false, map[copyOf]int{target: 1}, nil, nil, nil},
+		{false, map[copyOf]int{source: 1, target: 1}, nil, nil, nil},
+		{false, nil, []copyOf{source}, nil, nil},
+		{true, map[copyOf]int{target: 1}, nil, nil, nil},
+		{true, map[copyOf]int{source: 1, target: 2}, nil, []copyOf{source}, []copyOf{target}},
+		{true, map[copyOf]int{source: 1}, []copyOf{target}, []copyOf{source}, nil},
 	} {
 		l := newLedger()
 		l.record(source, receipt{movingTo: target.at})
@@ -106,8 +113,15 @@ func TestLedgerFollowsAMove(t *testing.T) {
 			l.record(target, receipt{movedFrom: source.at})
 		}
 
-		if got := l.compare(c.found); !slices.Equal(got.lost, c.lost) || got.duplicates != c.duplicates {
-			t.Errorf("%+v: lost %v, %d duplicates", c, got.lost, got.duplicates)
+		got := l.compare(c.found)
+		if !slices.Equal(got.lost, c.lost) || !slices.Equal(got.notMoved, c.notMoved) || !slices.Equal(got.duplicates, c.duplicates) {
+			t.Errorf("%+v: %+v", c, got)
 		}
 	}
+}
+
+// receivedField is that of Postfix. It is the same in each retry.
+func receivedField(id string, at time.Time) string {
+	return fmt.Sprintf("Received: from sender.example.org (sender.example.org [192.0.2.1])\r\n"+
+		"\tby mta.rig.test (Postfix) with ESMTP id 4Q%08X;\r\n\t%s\r\n", id, at.Format(time.RFC1123Z))
 }

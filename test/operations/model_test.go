@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // The invariants.
@@ -18,6 +19,8 @@ const (
 	untold      = "the cluster does not report the mail that may be missing"
 	stillOut    = "a repaired pair does not become protected without the operator"
 	outrun      = "a user is moved before the target's replica has their mail"
+	undone      = "after the failover of a protected pair, a client does not see an acknowledged change"
+	duplicated  = "a message is stored twice"
 	bounced     = "mail bounces"
 	exposed     = "a user reads another's mail"
 	reusedUID   = "a UID names two messages"
@@ -34,6 +37,9 @@ type mail struct {
 	people   map[string]*person // the present owner of each name
 	messages []*message
 	uids     map[uid]*message
+
+	realCyrus bool
+	expired   bool // cyr_expire has run, so Cyrus has forgotten its deliveries
 }
 
 // person is the owner of a name, from the creation of the inbox until its deletion.
@@ -94,6 +100,9 @@ func (m *mail) newMessage(p *person, folder string) (*message, string) {
 	// Cyrus: lmtpd.c, deliver_mailbox, recognizes a duplicate by its Message-ID and Date.
 	msg.text = fmt.Sprintf("From: sender@example.com\r\nDate: Mon, 2 Mar 2026 10:00:00 +0000\r\n"+
 		"Message-ID: <%s>\r\nSubject: %s\r\n\r\n%s", msg.messageID(), msg.id, body)
+	if m.realCyrus {
+		msg.text = receivedField(msg.id, time.Now()) + msg.text
+	}
 	return msg, msg.text
 }
 
@@ -227,6 +236,11 @@ func (s *site) replaceDisk(n *server, change func()) {
 	s.checkDisks()
 	s.reviewGuarantees()
 	s.endGuarantees(n)
+	for _, line := range s.pairs() { // only its backend has them until the next copy
+		if backend := s.server(line.Backend); backend != nil && line.Replica == n.Server {
+			s.forgetObjects(backend)
+		}
+	}
 	records := s.records()
 	_, replica := s.role(n)
 	before := n.onDisk()

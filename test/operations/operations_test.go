@@ -96,7 +96,7 @@ func TestSeeds(t *testing.T) {
 	}
 	eachSeed(t, fixedSeeds, 3, func(t *testing.T, from uint64) {
 		t.Logf("MURDER_SEED=%d does the same again", from)
-		play(t, bin, generate(from))
+		play(t, bin, withChanges(generate(from), from))
 	})
 }
 

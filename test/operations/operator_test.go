@@ -358,6 +358,7 @@ func (s *site) failOver(n *server) {
 		s.failOverSynchronous(n, line)
 		return
 	}
+	s.forgetObjects(n)
 	s.changeRoles(n, "backend", "fail-over", n.Server, "--is-off")
 }
 

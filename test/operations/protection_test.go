@@ -143,6 +143,9 @@ func (s *site) changeRoles(n *server, args ...string) (screen string, ok bool) {
 	if mode := s.pairOf(successor).Sync; mode != before.Sync {
 		fail(early, fmt.Sprintf("%s had the mode %q, and its successor has %q", n.Name, before.Sync, mode))
 	}
+	if slices.Contains(args, "switch-over") {
+		s.checkSuccessor(n, successor)
+	}
 	s.awaitShown(early, n, successor, func(m *message) bool { return m.guarantee == guarantee{n, successor} })
 	return messages + out, true
 }

@@ -32,10 +32,13 @@ type realPlatform struct {
 	cluster *harness.Cluster
 	rig     *cyrus.Rig
 	network *hosts.Network // nil with hosts=one
+	http    bool           // the servers run httpd
+	// inMemory applies to servers with an agent. Otherwise each of their flushes writes all that the machine has cached.
+	inMemory bool
 }
 
 // run plays a script on a new site with the programs in bin.
-func run(bin string, sc script) outcome { return runOn(&realPlatform{bin: bin}, sc) }
+func run(bin string, sc script) outcome { return runOn(&realPlatform{bin: bin, inMemory: true}, sc) }
 
 // withSite starts a site with the programs in bin, and removes it when use has returned or failed.
 func withSite(bin string, c config, use func(*site)) outcome {
@@ -54,13 +57,13 @@ func (p *realPlatform) create(s *site) {
 		p.net, err = loopback.Claim()
 	}
 	must(err)
-	o := cyrus.Options{Net: p.net, Backends: 2 + s.config.replicas(), Unix: s.config.is("separator", "slash"), NoPush: true}
+	o := cyrus.Options{Net: p.net, Backends: 2 + s.config.replicas(), Unix: s.config.is("separator", "slash"), NoPush: true, HTTP: p.http}
 	for _, name := range ownerNames {
 		o.Users = append(o.Users, s.address(name))
 	}
 
 	p.startCluster(s.config, &o)
-	s.cluster = p.cluster
+	s.cluster, s.realCyrus = p.cluster, true
 	o.Mupdate, o.Users = p.cluster.Addr("c1", "mupdate"), []string{}
 	if s.config.hasHosts() {
 		p.moveToHosts(&o)
@@ -71,7 +74,7 @@ func (p *realPlatform) create(s *site) {
 	must(err)
 	for _, node := range p.rig.Backends() {
 		s.servers = append(s.servers, &server{machine: realMachine{node}, Name: node.Name, Server: node.Server, Host: node.Host,
-			conf: partitionConf(s.config, node)})
+			conf: append(partitionConf(s.config, node), "sieve_maxscripts: 1000", "httpmodules: caldav")})
 	}
 }
 
@@ -151,6 +154,9 @@ func (p *realPlatform) moveToHosts(o *cyrus.Options) {
 // install names the agent like its server.
 func (p *realPlatform) install(s *site, n *server) {
 	must(p.network.Add(n.Name, n.Host))
+	if p.inMemory && s.config.hasAgents() {
+		must(n.node().MountMemory())
+	}
 	must(n.node().MountSpool())
 	if s.config.hasAgents() {
 		must(n.node().RunSyncWatch(p.cluster, n.Name))

@@ -46,10 +46,10 @@ func runOn(p platform, sc script) outcome {
 	return o
 }
 
-// usersFolders returns the map's records, apart from those of deleted folders and of Sieve scripts.
+// usersFolders returns the map's records, apart from those of deleted folders, of Sieve scripts and of begin-changes.
 func (s *site) usersFolders() (lines []string) {
 	for name, r := range s.records() {
-		if !strings.Contains(name, "DELETED.") && !strings.HasSuffix(name, ".#sieve") {
+		if !strings.Contains(name, "DELETED.") && !strings.HasSuffix(name, ".#sieve") && !objectName.MatchString(name) {
 			lines = append(lines, fmt.Sprint(name, " ", r.state, " ", r.server))
 		}
 	}
@@ -99,6 +99,7 @@ func (s *site) check() {
 // do runs a step, unless it names a user or server that does not exist.
 func (s *site) do(st step) {
 	s.reviewRecovery(st)
+	s.reviewObjects(st)
 	if verbs[st[0]] == 0 {
 		s.doGlobal(st[0])
 	} else if slices.Contains(hostFaults, st[0]) {
@@ -153,6 +154,7 @@ func (s *site) doOnServer(st step, n *server) {
 	switch st[0] {
 	case "expire": // the nightly job, after the retention time
 		if n.up() {
+			s.expired = true
 			s.tool(n, "cyr_expire", "-E", "0", "-D", "0", "-X", "0")
 		}
 	case "sync-all": // as from cron
@@ -185,6 +187,10 @@ func (s *site) doOnServer(st step, n *server) {
 		}
 	case "remove-and-add":
 		s.removeAndAdd(n)
+	case "begin-changes":
+		s.beginChanges(n)
+	case "end-changes":
+		s.endChanges(n, st[2])
 	case "kill":
 		s.kill(n)
 	case "hang":

@@ -33,7 +33,7 @@ var options = map[string][]string{
 var verbs = map[string]int{
 	// Users.
 	"deliver": 1, "append": 2, "expunge": 2, "rename-folder": 2, "delete-folder": 2, "grant": 2, "revoke": 2,
-	"resend": 1, "flood": 1, "copy-many": 1, "fill-history": 0,
+	"resend": 1, "flood": 1, "copy-many": 1, "fill-history": 0, "begin-changes": 1, "end-changes": 2,
 	// Administrators of Cyrus.
 	"create-user": 2, "delete-user": 1, "rename-user": 2, "expire": 1, "sync-all": 1,
 	// The operator.
@@ -51,6 +51,10 @@ var verbs = map[string]int{
 	"power-off": 1, "freeze": 1, "cut": 2, "drop-from": 2, "drop-to": 2,
 	"slow": 1, "spool": 2, "repair-hosts": 0, "await-replica": 1, "await-one-problem": 1,
 }
+
+// scriptedKinds are the objectKinds for end-changes. These sites have no httpd, and their operator would not know new users.
+var scriptedKinds = []string{"flags", "seen", "seen-by-other", "expunge", "close", "pop3", "annotation", "folder", "acl", "quota",
+	"subscription", "metadata", "script"}
 
 // hostFaults are the verbs that need separate hosts. Their first argument is a host, or "leader".
 var hostFaults = []string{"power-off", "freeze", "cut", "drop-from", "drop-to", "slow", "spool"}

@@ -32,6 +32,7 @@ type site struct {
 	log      strings.Builder
 	legacy   bool // mailbox_legacy_dirs
 	mail
+	objects        objects
 	savedMap       *savedMap
 	mapRestored    bool
 	setAside       []string       // see noteSetAside

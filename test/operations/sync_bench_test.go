@@ -217,12 +217,6 @@ func benchMessage() string {
 	return receivedField(id, time.Now()) + mailuser.Message(id, 4000)
 }
 
-// receivedField is that of Postfix.
-func receivedField(queueID string, at time.Time) string {
-	return fmt.Sprintf("Received: from sender.example.org (sender.example.org [192.0.2.1])\r\n"+
-		"\tby mta.rig.test (Postfix) with ESMTP id 4Q%08X;\r\n\t%s\r\n", queueID, at.Format(time.RFC1123Z))
-}
-
 // connect opens the session of one client.
 func (s *benchSite) connect(p *benchPair, l syncLoad, client int) (command, disconnect func() error) {
 	if l.verb == "delivery" {

@@ -15,7 +15,7 @@ const recoveryLimit = 90 * time.Second
 
 // harmless are the steps after which a pair needs no operator to become protected again.
 var harmless = []string{
-	"deliver", "resend", "flood", "append", "copy-many", "expunge", "rename-folder", "grant", "revoke",
+	"deliver", "resend", "flood", "append", "copy-many", "expunge", "rename-folder", "grant", "revoke", "begin-changes", "end-changes",
 	"break-log", "mute-lmtpd", "refuse", "refuse-shared", "stop-replication", "kill", "kill-midway", "hang",
 	"repair-cyrus", "start-replication", "boot", "restart-coordinator", "await-protected", "wait", "wait-cleanup", "pause",
 }

@@ -18,7 +18,7 @@ func TestSeedsCoverAllStepsAndOptions(t *testing.T) {
 		if again, err := parseScript(generator(from / 2).String()); err != nil || !reflect.DeepEqual(again, s) {
 			t.Fatalf("seed %d gives\n%s\nand then\n%s\n%v", from, s, again, err)
 		}
-		for _, st := range s.steps {
+		for _, st := range withChanges(s, from).steps {
 			delete(unused, st[0])
 		}
 		for option := range options {

@@ -176,10 +176,35 @@ func (s *site) deliver(p *person, limit time.Duration) bool {
 	return m.promise == visible
 }
 
-// resend retries a user's deferred messages, as the MTA does. Cyrus drops those that it has stored already.
+// resend retries a user's deferred messages, as the MTA does. One that the user has already must not arrive again.
 func (s *site) resend(p *person, limit time.Duration) {
 	queue := slices.DeleteFunc(slices.Clone(s.messages), func(m *message) bool { return m.owner != p || !m.deferred })
-	s.send(p, limit, queue[max(len(queue)-floodSize, 0):]...)
+	queue = queue[max(len(queue)-floodSize, 0):]
+	if len(queue) == 0 || !s.realCyrus || s.expired || s.mapRestored || s.blocked()[p.name] {
+		s.send(p, limit, queue...)
+		return
+	}
+
+	before := s.countInbox(p)
+	s.send(p, limit, queue...)
+	after := s.countInbox(p)
+	for _, m := range queue {
+		if before[m.id] > 0 && after[m.id] > before[m.id] {
+			fail(duplicated, m.String())
+		}
+	}
+}
+
+// countInbox returns how often a user has each message there.
+func (s *site) countInbox(p *person) map[string]int {
+	counts := map[string]int{}
+	s.as(p, func(c session) {
+		inbox, _ := c.read("EXAMINE", strings.Trim(s.folderOf(p, "INBOX"), `"`))
+		for _, id := range inbox.messages {
+			counts[id]++
+		}
+	})
+	return counts
 }
 
 // floodSize is the number of sessions that Postfix opens to one destination.

@@ -5,6 +5,7 @@ package operations
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
 	"strings"
 	"sync"
@@ -14,10 +15,9 @@ import (
 	"murder/test/cyrus"
 	"murder/test/kit/imapline"
 	"murder/test/kit/lmtpline"
-	"murder/test/kit/mailuser"
 )
 
-// This file has clients that store mail in each way that synchronous replication covers.
+// This file has clients that store mail in each way, and make each kind of change.
 
 // writtenFolders are in the order in which they are read: the source of a MOVE before its target.
 var writtenFolders = []string{"Source", "Moved", "Copied", "Appended", "Filed", "INBOX"}
@@ -27,11 +27,12 @@ const filingScript = `require "fileinto"; if header :is "X-Folder" "Filed" { fil
 // writer repeats one kind of write.
 type writer struct {
 	ledger *ledger
-	verb   string // LMTP, fileinto, APPEND, COPY or MOVE
+	verb   string // LMTP, fileinto, APPEND, COPY, MOVE, or a key of objectKinds
 	user   string
 	target place
+	peer   string // for objects
 
-	pending      string // the message without an acknowledgement, which is sent again
+	pending      letter // the delivery without an acknowledgement, which is sent again
 	acknowledged atomic.Int64
 	lastError    atomic.Value // a string
 }
@@ -50,13 +51,21 @@ func (s *site) writersOf(l *ledger, one, other string) (all []*writer) {
 		add := func(verb, owner, folder string) {
 			all = append(all, &writer{ledger: l, verb: verb, user: user, target: place{owner, folder}})
 		}
-		add("LMTP", user, "INBOX")
+		for range 3 { // a duplicate needs a delivery in flight
+			add("LMTP", user, "INBOX")
+		}
 		add("fileinto", user, "Filed")
 		add("APPEND", user, "Appended")
 		add("COPY", user, "Copied")
 		add("COPY", peer, "Copied")
 		add("MOVE", user, "Moved")
 		add("MOVE", peer, "Moved")
+
+		for kind := range objectKinds {
+			if kind != "calendar" || s.real().http {
+				all = append(all, &writer{verb: kind, user: user, target: place{user: user}, peer: peer})
+			}
+		}
 	}
 	return all
 }
@@ -79,8 +88,30 @@ func (s *site) prepareFolders(user, peer string) {
 	must(err)
 }
 
+// changePause leaves CPU time for mail, and limits the number of objects.
+const changePause = 100 * time.Millisecond
+
+// changeObjects changes new objects of one kind, until the first failure.
+func (tr *traffic) changeObjects(ctx context.Context, w *writer) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	c := tr.site.clientAt(ctx, tr.frontend)
+
+	return tr.repeat(w, func() (err error) {
+		o := tr.site.newObject(w.verb, w.user, w.peer, tr.homes[w.user])
+		for !o.finished() && !tr.stopping.Load() {
+			time.Sleep(rand.N(2 * changePause))
+			err = o.changeNext(c)
+		}
+		return err
+	})
+}
+
 // traffic is writers that run at one frontend.
 type traffic struct {
+	site       *site
+	frontend   string
+	homes      map[string]string // the backends at the start, by user
 	writers    []*writer
 	imap, lmtp string
 	stopping   atomic.Bool
@@ -90,11 +121,19 @@ type traffic struct {
 
 func (s *site) startTraffic(frontend string, writers []*writer) *traffic {
 	ctx, cancel := context.WithCancel(context.Background())
-	tr := &traffic{writers: writers, imap: s.cluster.Addr(frontend, "imap"), lmtp: s.cluster.Addr(frontend, "lmtp"), disconnect: cancel}
+	tr := &traffic{site: s, frontend: frontend, homes: map[string]string{}, writers: writers,
+		imap: s.cluster.Addr(frontend, "imap"), lmtp: s.cluster.Addr(frontend, "lmtp"), disconnect: cancel}
+	records := s.records()
+	for _, user := range userNames {
+		tr.homes[user] = records[s.internalName(user)].server
+	}
+
 	for _, w := range writers {
 		connect := tr.imapSession
 		if w.verb == "LMTP" || w.verb == "fileinto" {
 			connect = tr.lmtpSession
+		} else if objectKinds[w.verb] != nil {
+			connect = tr.changeObjects
 		}
 		tr.running.Go(func() {
 			for !tr.stopping.Load() {
@@ -176,16 +215,31 @@ func (tr *traffic) repeat(w *writer, write func() error) error {
 	return nil
 }
 
-// nextMessage returns the pending message, or a new one.
-func (w *writer) nextMessage() (id, text string) {
-	if w.pending == "" {
-		w.pending = w.ledger.newID()
-	}
-	return w.pending, "X-Folder: " + w.target.folder + "\r\n" + mailuser.Message(w.pending, 1000)
+// letter is a message of a writer.
+type letter struct{ id, text string }
+
+// newLetter returns mail as an MTA passes it on. Some lacks a Message-ID or a Date, and some shares its Message-ID. The Date then
+// differs, or Cyrus itself would drop the message (lmtpd.c, deliver_mailbox).
+func (w *writer) newLetter() letter {
+	number := w.ledger.newNumber()
+	id := fmt.Sprint("w", number)
+	date := "Date: " + time.Unix(1767225600+int64(number), 0).UTC().Format(time.RFC1123Z) + "\r\n"
+	messageID := "Message-ID: <" + id + "@example.org>\r\n"
+	fields := []string{date + messageID, date, messageID, "", date + "Message-ID: <same@example.org>\r\n"}[number%5]
+
+	return letter{id, receivedField(id, time.Now()) + "From: sender@example.org\r\nX-Folder: " + w.target.folder + "\r\n" +
+		fields + "Subject: " + id + "\r\n" + bodyOf(id)}
+}
+
+func bodyOf(id string) string {
+	return "\r\n" + strings.Repeat("This line belongs to the message "+id+".\r\n", 20)
 }
 
 func (w *writer) deliver(c *lmtpline.Conn) error {
-	id, text := w.nextMessage()
+	if w.pending == (letter{}) {
+		w.pending = w.newLetter()
+	}
+	id, text := w.pending.id, w.pending.text
 	replies, err := c.Deliver(text, w.user)
 	if err != nil {
 		return err
@@ -199,27 +253,24 @@ func (w *writer) deliver(c *lmtpline.Conn) error {
 		return fmt.Errorf("delivering %s: %s", id, reply)
 	}
 
-	w.pending = ""
+	w.pending = letter{}
 	w.ledger.record(copyOf{id, w.target}, receipt{kind: w.kind()})
 	return nil
 }
 
-var appendUID = regexp.MustCompile(`\[APPENDUID \d+ (\d+)\]`)
-
 func (w *writer) appendTo(c *imapline.Conn, to place) (id, uid string, err error) {
-	id, text := w.nextMessage()
-	reply, err := c.OK("APPEND %s {%d+}\r\n%s", w.nameOf(to), len(text), text)
+	l := w.newLetter()
+	reply, err := c.OK("APPEND %s {%d+}\r\n%s", w.nameOf(to), len(l.text), l.text)
 	if err != nil {
 		return "", "", err
 	}
 
-	w.pending = ""
-	w.ledger.record(copyOf{id, to}, receipt{kind: "APPEND"})
+	w.ledger.record(copyOf{l.id, to}, receipt{kind: "APPEND"})
 	code := appendUID.FindStringSubmatch(reply.Text)
 	if code == nil {
 		return "", "", fmt.Errorf("no APPENDUID in %q", reply.Text)
 	}
-	return id, code[1], nil
+	return l.id, code[1], nil
 }
 
 // transfer appends a message to the selected folder, and copies or moves it.
@@ -251,25 +302,15 @@ func (w *writer) nameOf(p place) string {
 
 var writtenSubject = regexp.MustCompile(`Subject: (w\d+)\r`)
 
-// readWritten counts the writers' messages whose text is intact. addrs has an IMAP server for each user.
-func (s *site) readWritten(addrs map[string]string) map[copyOf]int {
-	sessions := map[string]*imapline.Conn{}
-	for user, addr := range addrs {
-		c, err := s.account(user).Login(addr)
-		must(err)
-		defer c.Close()
-		sessions[user] = c
-	}
-
+// readWritten counts the writers' messages whose text is intact.
+func (s *site) readWritten(clients map[string]*client) map[copyOf]int {
 	found := map[copyOf]int{}
 	for _, folder := range writtenFolders {
-		for user, c := range sessions {
-			_, err := c.OK("EXAMINE %s", s.account(user).Folder(folder))
-			must(err)
-			reply, err := c.OK("UID FETCH 1:* BODY.PEEK[]")
+		for user, c := range clients {
+			reply, err := c.imap(user, "EXAMINE "+s.account(user).Folder(folder), "UID FETCH 1:* BODY.PEEK[]")
 			must(err)
 			for _, line := range reply.Lines {
-				if id := writtenSubject.FindStringSubmatch(line); id != nil && strings.Contains(line, mailuser.Message(id[1], 1000)) {
+				if id := writtenSubject.FindStringSubmatch(line); id != nil && strings.Contains(line, bodyOf(id[1])) {
 					found[copyOf{id[1], place{user, folder}}]++
 				}
 			}
@@ -278,19 +319,39 @@ func (s *site) readWritten(addrs map[string]string) map[copyOf]int {
 	return found
 }
 
-// checkLedger fails if mail has bounced, or an acknowledged message is missing at these IMAP servers.
-func (s *site) checkLedger(l *ledger, addrs map[string]string) audit {
+// checkLedger fails if mail has bounced, or if these servers lack an acknowledged message or change, or have a message twice. A user
+// whose server is nil is read through a frontend.
+func (s *site) checkLedger(l *ledger, changed []*object, at map[string]*server) audit {
 	if len(l.bounces) > 0 {
 		fail(bounced, l.bounces[0])
 	}
 
-	a := l.compare(s.readWritten(addrs))
-	if len(a.lost) > 0 {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	clients := map[string]*client{}
+	for user, n := range at {
+		if clients[user] = s.clientAt(ctx, s.working(frontends)); n != nil {
+			clients[user] = s.clientOf(ctx, n)
+		}
+	}
+
+	a := l.compare(s.readWritten(clients))
+	check := func(invariant string, list []copyOf) {
 		lines := []string{a.String()}
-		for _, c := range a.lost[:min(len(a.lost), 20)] {
+		for _, c := range list[:min(len(list), 20)] {
 			lines = append(lines, fmt.Sprintf("%v: %+v", c, l.receipts[c]))
 		}
-		fail(destroyed, strings.Join(lines, "\n"))
+		if len(list) > 0 {
+			fail(invariant, strings.Join(lines, "\n"))
+		}
+	}
+	check(destroyed, a.lost)
+	s.checkObjects(changed, func(user string) *client { return clients[user] }, stepLimit)
+	check(undone, a.notMoved)
+	check(duplicated, a.duplicates)
+
+	for kind, count := range acknowledgedByKind(s.objects.all) {
+		a.byKind[kind] += count
 	}
 	return a
 }
