@@ -28,10 +28,11 @@ type Backend struct {
 	FencedAt  int64       // Unix seconds
 	Successor mbox.Server // the replica that took a fenced backend's place
 
-	Zone  string   // its failure domain, from Version6 on
-	Sync  SyncMode // from Version6 on; see View.SyncMode
-	Login BackendLogin
-	Index uint64 // log index of the last change; set by the machine
+	Zone   string     // its failure domain, from Version6 on
+	Sync   SyncMode   // from Version6 on; see View.SyncMode
+	Policy PairPolicy // from Version8 on
+	Login  BackendLogin
+	Index  uint64 // log index of the last change; set by the machine
 }
 
 // BackendPorts are the ports of a backend's services.

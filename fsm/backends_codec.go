@@ -17,6 +17,8 @@ func appendBackend(dst []byte, b Backend) []byte {
 	dst = appendString(appendUint(dst, b.Index), b.ReplicaOf)
 	dst = appendString(appendInt(append(dst, byte(b.Fence)), b.FencedAt), b.Successor)
 	switch {
+	case b.Policy != PairPolicy{}:
+		return appendBool(appendBool(appendString(appendString(dst, b.Zone), b.Sync), b.Policy.SyncChosen), b.Policy.DefaultFailover)
 	case b.Sync != SyncOff:
 		return appendString(appendString(dst, b.Zone), b.Sync)
 	case b.Zone != "":
@@ -37,6 +39,9 @@ func readBackend(r *reader) Backend {
 	}
 	if len(r.b) > 0 {
 		b.Sync = SyncMode(r.string())
+	}
+	if len(r.b) > 0 {
+		b.Policy = PairPolicy{r.bool(), r.bool()}
 	}
 	return b
 }

@@ -93,8 +93,8 @@ func TestLongerBody(t *testing.T) {
 	for name, command := range samples {
 		body := appendBody(nil, command)
 		switch command.(type) {
-		case PutBackend, RenameBackend: // an empty zone and mode are omitted only if no field follows them
-			body = appendString(appendString(body, ""), SyncOff)
+		case PutBackend, RenameBackend: // an empty zone, mode and policy are omitted only if no field follows them
+			body = append(appendString(appendString(body, ""), SyncOff), 0, 0)
 		}
 		body = append(body, "more"...)
 		got, ok := readBody(command.kind(), body, new(mbox.Session))

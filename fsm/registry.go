@@ -134,6 +134,9 @@ func (m *Machine) setClusterVersion(to uint32) Result {
 	if m.clusterVersion < Version7 && to >= Version7 {
 		m.inheritServers()
 	}
+	if m.clusterVersion < Version8 && to >= Version8 {
+		m.adoptSyncOff()
+	}
 	m.clusterVersion = to
 	m.alignProtections()
 	return Result{}

@@ -167,7 +167,7 @@ func (m *Machine) switchOver(c SwitchOver) Result {
 	from.Name, from.ReplicaOf, from.Index = s.From, s.To, m.index
 	to.ReplicaOf, to.Index = "", m.index
 	to.Drain, to.Weight, to.Pending = from.Drain, from.Weight, false
-	to.Sync = from.Sync
+	to.Sync, to.Policy = from.Sync, from.Policy
 	m.setBackend(from)
 	m.setBackend(to)
 	m.alignProtections()

@@ -1,6 +1,10 @@
 package fsm
 
-import "murder/internal/mbox"
+import (
+	"slices"
+
+	"murder/internal/mbox"
+)
 
 // SyncMode says whether frontends wait for a backend's replica before they acknowledge mail. The values are stored.
 type SyncMode string
@@ -18,4 +22,19 @@ func (v *View) SyncMode(server mbox.Server) SyncMode {
 		return b.Sync
 	}
 	return SyncOff
+}
+
+// PairPolicy says which defaults apply to a backend's pair. Like the mode, it follows the users, and outlasts a replica.
+type PairPolicy struct {
+	SyncChosen      bool // an operator has set the mode
+	DefaultFailover bool // the pair was new, and no operator has set its automatic failover
+}
+
+// SyncPending reports whether an active backend has SyncOff only until the leader sets SyncPrefer, which needs Version8.
+func (v *View) SyncPending(backend mbox.Server) bool {
+	b, _ := v.Backend(backend)
+	if b.Sync != SyncOff || b.Policy.SyncChosen || v.Pair(backend).State != PairActive {
+		return false
+	}
+	return v.clusterVersion >= Version8 || !slices.Contains(notedSyncOff(v.settings, v.CurrentName, v.backends.Get), backend)
 }

@@ -81,6 +81,8 @@ type Status struct {
 	VersionRaisedAt  time.Time `json:"cluster_version_raised_at,omitzero"`
 	// VersionInherits are the unregistered servers that stay in use when the version is raised.
 	VersionInherits []string `json:"cluster_version_inherits,omitempty"`
+	// VersionProtects are the backends that get the mode prefer when the version is raised.
+	VersionProtects []string `json:"cluster_version_protects,omitempty"`
 
 	Leader string `json:"leader,omitempty"`
 	Voters int    `json:"voters"`

@@ -101,6 +101,11 @@ func (a Admin) ClearReplication(ctx context.Context, from, to mbox.Server) error
 	return a.r.updatePairs(ctx, func(list []pair) []pair { return withPair(list, from, to, func(p *pair) { p.Cleared = true }) })
 }
 
+// HasHadReplica reports whether a server, or one that it has replaced in a failover, has ever replicated to another.
+func HasHadReplica(v *fsm.View, server mbox.Server) bool {
+	return slices.ContainsFunc(pairs(v), func(p pair) bool { return p.From == server || p.To == server && p.FailedOver > 0 })
+}
+
 // FormerPrimaries returns the servers that have replicated to a backend: those that may still have a log for it, and the others.
 func FormerPrimaries(v *fsm.View, server mbox.Server) (logging, cleared []mbox.Server) {
 	for _, p := range pairs(v) {

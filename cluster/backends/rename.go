@@ -90,6 +90,7 @@ func renamed(v *fsm.View, old fsm.Backend, req admin.BackendRename) (b fsm.Backe
 	if b = old; registered {
 		b = existing
 		b.Login, b.Zone = cmp.Or(b.Login, old.Login), cmp.Or(b.Zone, old.Zone)
+		b.Sync, b.Policy = cmp.Or(b.Sync, old.Sync), cmp.Or(b.Policy, old.Policy)
 		b.FormerNames, b.Pending = slices.Concat(b.FormerNames, old.FormerNames), b.Pending && old.Pending
 	} else if b.Host == "" {
 		keepAddress(&b)

@@ -60,6 +60,7 @@ func timeFailover(b *testing.B, users int, wait time.Duration) time.Duration {
 		_, err := cluster.Murderctl(b.Context(), "c1", args...)
 		return err
 	}
+	check(ctl("backend", "replica", "sync", backend.Server, "off"))
 	check(ctl("backend", "replica", "set", backend.Server, "--on", replica.Server))
 	c, err := backend.IMAP("cyrus")
 	check(err)

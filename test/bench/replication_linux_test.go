@@ -47,6 +47,9 @@ func startReplicationSite(b *testing.B) *replicationSite {
 	}
 	rig := cyrus.Start(b, o)
 	s.from, s.to = rig.Node("be1"), rig.Node("be2")
+	if _, err := s.cluster.Murderctl(b.Context(), "c1", "backend", "replica", "sync", s.from.Server, "off"); err != nil {
+		b.Fatal(err)
+	}
 	_, err = s.cluster.Murderctl(b.Context(), "c1", "backend", "replica", "set", s.from.Server, "--on", s.to.Server)
 	s.check(err)
 	return s

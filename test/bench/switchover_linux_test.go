@@ -46,6 +46,9 @@ func startSwitchSite(b *testing.B) *switchSite {
 	s.check(err)
 	b.Cleanup(rig.Close)
 	s.from, s.to, s.dialer = rig.Node("be1"), rig.Node("be2"), adminDialer(rig)
+	if _, err := s.cluster.Murderctl(b.Context(), "c1", "backend", "replica", "sync", s.from.Server, "off"); err != nil {
+		b.Fatal(err)
+	}
 	out, err := s.cluster.Murderctl(b.Context(), "c1", "backend", "replica", "set", s.from.Server, "--on", s.to.Server)
 	s.check(err)
 	_, printed, _ := strings.Cut(string(out), "# imapd.conf\n")

@@ -41,6 +41,8 @@ func startPair(t *testing.T) (c *harness.Cluster, be1, be2 *cyrus.Node) {
 
 	printed, err := c.Murderctl(t.Context(), "c1", "backend", "replica", "set", be1.Server, "--on", be2.Server)
 	check(t, err)
+	_, err = c.Murderctl(t.Context(), "c1", "backend", "replica", "sync", be1.Server, "off") // so only an operator fails it over
+	check(t, err)
 	_, lines, _ := strings.Cut(string(printed), "# imapd.conf\n")
 	imapdConf, cyrusConf, _ := strings.Cut(lines, "# cyrus.conf\n")
 	for _, be := range rig.Backends() {

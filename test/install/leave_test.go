@@ -55,6 +55,7 @@ func (s *leaveSite) adoptOld() {
 
 func (s *leaveSite) replicaLeaves() {
 	leave := s.leaveHost + " --yes"
+	s.coordinator.run("murderctl backend replica sync old.example.org off") // as the manual does before it removes a replica
 	s.joinAs(s.other, "be1r.example.org --replica-of old.example.org")
 	s.old.run("murderctl backend join --yes")
 	s.other.keeps(snapshot, func() { s.other.fails(leave, "It is the replica of old.example.org") })

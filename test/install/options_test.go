@@ -52,6 +52,7 @@ func TestPairOptions(t *testing.T) {
 		s.coordinator.until("", noFindings)
 	})
 	s.step("a new machine gets its successor's MTA", func() {
+		s.coordinator.run("murderctl backend replica auto be1.example.org --off")
 		s.host(patience, "docker", "rm", "-f", "-v", backend.name)
 		s.coordinator.until("fail-over done", "murderctl backend fail-over be1.example.org --is-off --yes")
 		inherits(s.cyrusHost("be1"), "be1.example.org --replica-of be1r.example.org")

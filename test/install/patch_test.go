@@ -27,7 +27,6 @@ func TestPatchByHand(t *testing.T) {
 func (s *joinSite) patchEveryHost(active, replica *machine) {
 	frontends := []*machine{s.frontend, s.secondFrontend()}
 	balancer := s.startBalancer(frontends)
-	s.coordinator.until("", "murderctl backend replica sync "+active.hostname()+" prefer")
 	p := patching{
 		joinSite: s,
 		mail:     startTraffic(balancer, balancer.address()),

@@ -15,8 +15,8 @@ func TestReplaceLostServer(t *testing.T) {
 	s.step("a protected pair", func() {
 		s.joinBackend(lost, survivor)
 		s.joinReplica(lost, survivor)
-		s.coordinator.until("", "murderctl backend replica sync be1.example.org prefer")
 		s.coordinator.until(protected, "murderctl backend replica list")
+		s.coordinator.run("murderctl backend replica auto be1.example.org --off") // the test is the operator
 	})
 	s.step("a sync_client that the master has disabled", func() {
 		lost.until("running", "systemctl show --property SubState murder-sync-watch")

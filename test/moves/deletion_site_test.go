@@ -110,6 +110,13 @@ func (s deletionSite) run(t *testing.T, args ...string) string {
 	return string(must[[]byte](t)(s.cluster.Murderctl(t.Context(), "c1", append(args, "--timeout", "2m")...)))
 }
 
+// declareAsync declares a replica that is not meant to become synchronous.
+func (s deletionSite) declareAsync(t *testing.T, backend, replica string) {
+	t.Helper()
+	s.run(t, "backend", "replica", "sync", backend, "off")
+	s.run(t, "backend", "replica", "set", backend, "--on", replica)
+}
+
 // refused runs a command that must fail with a text, and must not recommend a destructive flag.
 func (s deletionSite) refused(t *testing.T, text string, args ...string) {
 	t.Helper()

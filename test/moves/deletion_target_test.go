@@ -15,7 +15,7 @@ func TestPlainMoveWaitsForTheReplica(t *testing.T) {
 	t.Parallel()
 	s := startDeletionSite(t)
 	s.logFor(t, s.be2, s.be3)
-	s.run(t, "backend", "replica", "set", s.be2.Server, "--on", s.be3.Server)
+	s.declareAsync(t, s.be2.Server, s.be3.Server)
 	u := s.user(t, s.be1)
 	s.feed(t, s.be2, s.be3)
 	held := s.at(t, u, moment{link: fromCluster, text: "DEPTH infinity"}, func() { s.wantMessages(t, s.be3, u.Root(), 3) })
@@ -27,7 +27,7 @@ func TestFailoverInASwitchRestoresNoRight(t *testing.T) {
 	t.Parallel()
 	s := startDeletionSite(t)
 	s.logFor(t, s.be2, s.be3)
-	s.run(t, "backend", "replica", "set", s.be2.Server, "--on", s.be3.Server)
+	s.declareAsync(t, s.be2.Server, s.be3.Server)
 	stopFeed := s.feed(t, s.be2, s.be3)
 	u := s.user(t, s.be1, "work")
 	work := u.Root() + ".work"

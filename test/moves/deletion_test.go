@@ -32,7 +32,7 @@ func TestMoveToAReplicatedBackend(t *testing.T) {
 	t.Parallel()
 	s := startDeletionSite(t)
 	s.logFor(t, s.be2, s.be3)
-	s.run(t, "backend", "replica", "set", s.be2.Server, "--on", s.be3.Server)
+	s.declareAsync(t, s.be2.Server, s.be3.Server)
 
 	// The move waits for the replica, and the registry for the move.
 	first := s.user(t, s.be1, "work")
@@ -84,7 +84,7 @@ func TestMoveFromAReplicatedBackend(t *testing.T) {
 	// The backends share a MUPDATE identity, so the replica deletes the records of a user who leaves, and a spot check restores them.
 	s := startDeletionSite(t, "reconcile.every=1h")
 	s.logFor(t, s.be1, s.be3)
-	s.run(t, "backend", "replica", "set", s.be1.Server, "--on", s.be3.Server)
+	s.declareAsync(t, s.be1.Server, s.be3.Server)
 	stopFeed := s.feed(t, s.be1, s.be3)
 
 	// A moved shared mailbox leaves the replica, where it would stop replication once its name is used again.
@@ -215,7 +215,7 @@ func TestMoveToAFormerReplica(t *testing.T) {
 	s.refused(t, "--sync-log-cleared", "move", "user", u.Name, "--to", "be2", "--yes") // the sign outlasts the copy
 
 	// Declared, the pair is remembered.
-	s.run(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	wantText(t, s.run(t, "backend", "replica", "remove", s.be1.Server, "--yes", "-o", "json"), "delete the sync directory")
 	s.run(t, "backend", "uncordon", s.be2.Server)
 	s.refused(t, "has been the replica of", "move", "user", u.Name, "--to", "be2", "--yes")
@@ -450,7 +450,7 @@ func TestReplicaDeletesAMovedUserWithoutReconciliation(t *testing.T) {
 	t.Parallel()
 	s := startDeletionSite(t, "reconcile.every=0s")
 	s.logFor(t, s.be1, s.be3)
-	s.run(t, "backend", "replica", "set", s.be1.Server, "--on", s.be3.Server)
+	s.declareAsync(t, s.be1.Server, s.be3.Server)
 	stopFeed := s.feed(t, s.be1, s.be3)
 	u := s.user(t, s.be1, "work")
 	until(t, "replication", func() bool { return s.has(t, s.be3, u.Root()+".work", 3) })
@@ -474,7 +474,7 @@ func TestReplicaDeletesAUserWhoseMoveIsOpen(t *testing.T) {
 	t.Parallel()
 	s := startDeletionSite(t, "reconcile.every=1h")
 	s.logFor(t, s.be1, s.be3)
-	s.run(t, "backend", "replica", "set", s.be1.Server, "--on", s.be3.Server)
+	s.declareAsync(t, s.be1.Server, s.be3.Server)
 	u := s.user(t, s.be1, "work")
 	s.replay(s.be1)
 	s.wantMessages(t, s.be3, u.Root()+".work", 3)

@@ -36,7 +36,7 @@ func TestReturnFindsDuplicateIDsWithoutTheSuccessor(t *testing.T) {
 	t.Parallel()
 	s := startDeletionSite(t)
 	s.logFor(t, s.be1, s.be2)
-	s.run(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	u := s.user(t, s.be1)
 	s.admin(t, s.be1, "CREATE "+u.Root()+".work"+withID("a"))
 	s.replay(s.be1)

@@ -37,7 +37,7 @@ func TestAutomaticFailoverOfSeveralBackends(t *testing.T) {
 	t.Parallel()
 	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 2}, cyrus.Options{Users: []string{"kim", "lee"}, Backends: 4})
 	be3, be4 := s.rig.Node("be3"), s.rig.Node("be4")
-	s.ctl(t, "backend", "replica", "set", be3.Server, "--on", be4.Server)
+	s.declareAsync(t, be3.Server, be4.Server)
 	for _, n := range []*cyrus.Node{be4, be3} {
 		noError(t, n.Extend(s.imapdConf, s.cyrusConf))
 		n.Kill()

@@ -26,7 +26,7 @@ func startReturnSite(t *testing.T, users ...string) returnSite {
 func startReturnSiteOn(t *testing.T, nodes harness.Options, users ...string) returnSite {
 	s := startPairSite(t, nodes, cyrus.Options{Users: users, NoPush: true,
 		Conf: map[string][]string{"": append([]string{"conversations: yes"}, replicateToBe2[2:]...), "be1": replicateToBe2[:2]}})
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	return returnSite{s}
 }
 
@@ -143,7 +143,7 @@ func TestDiscardKeepsTheOnlyCopy(t *testing.T) {
 	s.wantCopies(t, s.be2, "lee", "INBOX.work", 1, "late")
 
 	// The emptied server takes the same mailboxes again, as the new replica.
-	s.ctl(t, "backend", "replica", "set", s.be2.Server, "--on", s.be1.Server)
+	s.declareAsync(t, s.be2.Server, s.be1.Server)
 	s.exec(t, s.be2, "sync_client", "-L", "-S", s.be1.Server, "-A")
 	s.wantCopies(t, s.be1, "lee", "INBOX.work", 1, "early.INBOX.work", "after.INBOX.work", "late")
 }
@@ -200,13 +200,13 @@ func TestDiscardOfARenamedUserWaitsForTheReplica(t *testing.T) {
 	t.Parallel()
 	s := returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Backends: 3, Users: []string{"kim", "kira"}, NoPush: true,
 		Conf: map[string][]string{"": replicateToBe2[2:], "be1": replicateToBe2[:2]}})}
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")
 	s.replay(t)
 	s.put(t, s.be1, "kim", "INBOX", "late")
 	s.failOver(t)
 	s.as(t, s.be2, "cyrus", "RENAME user.kim user.kira")
-	s.ctl(t, "backend", "replica", "set", s.be2.Server, "--on", "be3.rig.test") // nothing replicates to it
+	s.declareAsync(t, s.be2.Server, "be3.rig.test") // nothing replicates to it
 
 	s.refused(t, "still lacks user.kira", "backend", "return", s.be1.Server, "--discard", "--yes")
 	s.wantCopies(t, s.be1, "kim", "INBOX", 1, "late")

@@ -14,7 +14,7 @@ func TestFailoverChecksBothServers(t *testing.T) {
 	t.Parallel()
 	s := returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim", "lee"}, Backends: 3, NoPush: true,
 		Conf: map[string][]string{"be1": replicateToBe2}})}
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.lee", "CREATE user.lee.work")
 	s.put(t, s.be1, "lee", "INBOX.work", "early")
 	s.replay(t)

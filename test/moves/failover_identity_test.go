@@ -83,7 +83,7 @@ func testLateChanges(t *testing.T, mode string) {
 	users := []string{"hugo", "ida", "gone", "old", "new", "pat", "late", "twice", "ivo"}
 	s := returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: users, NoPush: true,
 		Conf: map[string][]string{"": conf, "be1": replicateToBe2[:2]}})}
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	s.as(t, s.be1, "cyrus", "CREATE user.hugo", "CREATE user.hugo.Private", "CREATE user.ida", "CREATE user.gone", "CREATE user.old", "CREATE user.old.work",
 		"SETQUOTA user.old (STORAGE 7000)", "CREATE user.pat", "CREATE user.pat.Pay", "SETACL user.pat.Pay ida lr", "CREATE user.pat.draft", "CREATE user.pat.junk",
 		"CREATE user.pat.lists", "CREATE user.twice", "CREATE user.ivo", "CREATE notices", "SETACL notices anyone lrswipte")

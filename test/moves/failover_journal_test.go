@@ -37,7 +37,7 @@ func TestFailoverNeedsNoMUPDATE(t *testing.T) {
 	noError(t, s.be2.SetMupdate(mupdate.Addr()))
 	noError(t, s.be2.Restart())
 
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	for _, user := range users {
 		s.as(t, s.be1, "cyrus", "CREATE user."+user, "CREATE user."+user+".work")
 		s.put(t, s.be1, user, "INBOX", "purged")

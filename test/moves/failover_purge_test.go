@@ -22,7 +22,7 @@ func TestDiscardKeepsTheSuccessorsDeletedFolders(t *testing.T) {
 		noError(t, s.be1.Start())
 	}
 	configure("conversations: yes")
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.old", "CREATE user.lee")
 	s.put(t, s.be1, "kim", "INBOX.old", "kim")
 	s.put(t, s.be1, "lee", "INBOX", "lee")

@@ -17,7 +17,7 @@ func TestReturnKeepsOwnersApartOnRelease32(t *testing.T) {
 	s := returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim"}, NoPush: true,
 		Releases: map[string]cyrus.Release{"": cyrus.Release32},
 		Conf:     map[string][]string{"": append([]string{"delete_mode: immediate"}, replicateToBe2[2:]...), "be1": replicateToBe2[:2]}})}
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.Sent", "CREATE user.lee")
 	s.put(t, s.be1, "kim", "INBOX", "earlier")
 	s.replay(t)

@@ -54,7 +54,7 @@ func TestReturnWithANewSpool(t *testing.T) {
 			s.wantMail(t, "kim", "INBOX", "early", "after")
 			s.deliver(t, "lee", "new", 250)
 			if flag == "--discard" {
-				s.ctl(t, "backend", "replica", "set", s.be2.Server, "--on", s.be1.Server)
+				s.declareAsync(t, s.be2.Server, s.be1.Server)
 				s.exec(t, s.be2, "sync_client", "-L", "-S", s.be1.Server, "-m", "user.kim", "user.kim.work", "user.kim.new", "notices")
 			}
 			for _, mailbox := range []string{"INBOX", "INBOX.work", "INBOX.new", "notices"} {

@@ -53,7 +53,7 @@ func startReplicaSite(t *testing.T, coordinators, users int, push bool) *replica
 		cyrus.Options{Users: []string{"jane", "kim", "lee"}, NoPush: !push,
 			Conf: map[string][]string{"be1": replicateToBe2}})
 	s.refused(t, "has no replica", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", strings.ToUpper(s.be2.Server))
+	s.declareAsync(t, s.be1.Server, strings.ToUpper(s.be2.Server))
 	s.jane, s.picture = s.create(t, "jane")
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")
 	_, err := s.be1.Exec("sync_client", "-L", "-A")
@@ -298,7 +298,7 @@ func (s *replicaSite) checkReturn(t *testing.T) {
 	if left := s.as(t, s.be1, "cyrus", `LIST "" *`); left != "" {
 		t.Errorf("after the discard be1 has:\n%.500s", left)
 	}
-	s.ctl(t, "backend", "replica", "set", s.be2.Server, "--on", s.be1.Server)
+	s.declareAsync(t, s.be2.Server, s.be1.Server)
 }
 
 func TestFailoverOfADeadBackend(t *testing.T) {

@@ -17,7 +17,7 @@ func TestFailoverServesWaitingUsers(t *testing.T) {
 	t.Parallel()
 	s := returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", `failover.fence_exec=["/bin/sh","-c","sleep 2"]`}},
 		cyrus.Options{Users: []string{"kim", "lee", "old", "new", "hugo"}, NoPush: true, Conf: map[string][]string{"be1": replicateToBe2}})}
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	for _, user := range []string{"kim", "lee", "old", "hugo"} {
 		s.as(t, s.be1, "cyrus", "CREATE user."+user, "CREATE user."+user+".work")
 		s.put(t, s.be1, user, "INBOX", "early."+user)
@@ -58,7 +58,7 @@ func TestRejoinWritesNoNoteForUnchangedUsers(t *testing.T) {
 	users := []string{"kim", "lee", "max"}
 	s := returnSite{startPairSite(t, harness.Options{Coordinators: 3, Frontends: 1},
 		cyrus.Options{Users: users, NoPush: true, Conf: map[string][]string{"be1": replicateToBe2}})}
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	for _, user := range users {
 		s.as(t, s.be1, "cyrus", "CREATE user."+user, "CREATE user."+user+".work")
 		s.put(t, s.be1, user, "INBOX", "early")

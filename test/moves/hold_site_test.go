@@ -52,6 +52,15 @@ func (s *pairSite) ctl(t testing.TB, args ...string) string {
 	return string(out)
 }
 
+// declareAsync declares a replica, and turns off synchronous replication and automatic failover. It returns the declaration's output.
+func (s *pairSite) declareAsync(t testing.TB, backend, replica string) string {
+	t.Helper()
+	s.ctl(t, "backend", "replica", "sync", backend, "off")
+	printed := s.ctl(t, "backend", "replica", "set", backend, "--on", replica)
+	s.ctl(t, "backend", "replica", "auto", backend, "--off")
+	return printed
+}
+
 // refused runs a command that must fail with a text.
 func (s *pairSite) refused(t *testing.T, text string, args ...string) {
 	t.Helper()

@@ -57,7 +57,7 @@ func TestLostRedundancyIsAProblem(t *testing.T) {
 	// The inbox now has one message, and the UID gaps of two failovers.
 	noError(t, s.be1.Extend(s.imapdConf, ""))
 	noError(t, s.be1.Restart())
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	s.awaitLag(t, "an empty replica lacks one message", func(l supervisor.Lag) bool { return l.Messages == 1 })
 }
 

@@ -36,8 +36,13 @@ type relaySite struct {
 const relayHost = "coordinators.rig.test"
 
 // startRelaySite returns when markers arrive through the relay. Each backend has a MUPDATE identity of its own, and uses the
-// frontend's MUPDATE port, so any coordinator may die. A third backend is an ordinary one.
+// frontend's MUPDATE port, so any coordinator may die. A third backend is an ordinary one. The pair has the mode off, and no
+// automatic failover.
 func startRelaySite(t testing.TB, h harness.Options, o cyrus.Options) *relaySite {
+	return startDeclaredSite(t, h, o, (*pairSite).declareAsync)
+}
+
+func startDeclaredSite(t testing.TB, h harness.Options, o cyrus.Options, declare func(*pairSite, testing.TB, string, string) string) *relaySite {
 	cyrus.Require(t)
 	net, err := loopback.Claim()
 	noError(t, err)
@@ -70,7 +75,7 @@ func startRelaySite(t testing.TB, h harness.Options, o cyrus.Options) *relaySite
 	})
 	s.be1, s.be2 = s.rig.Node("be1"), s.rig.Node("be2")
 
-	printed := s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	printed := declare(s.pairSite, t, s.be1.Server, s.be2.Server)
 	_, printed, _ = strings.Cut(printed, "# imapd.conf\n")
 	s.imapdConf, printed, _ = strings.Cut(printed, "# cyrus.conf\n")
 	s.cyrusConf = printed[:strings.LastIndex(printed, "}")+1] + "\n"

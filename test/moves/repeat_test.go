@@ -40,7 +40,7 @@ func TestRetryIsStoredOnceAfterFailovers(t *testing.T) {
 	t.Parallel()
 	s := returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 2}, cyrus.Options{Users: []string{"kim", "lee"}, NoPush: true,
 		Conf: map[string][]string{"": append([]string{"duplicatesuppression: no"}, replicateToBe2[2:]...), "be1": replicateToBe2[:2]}})}
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.work", "CREATE user.kim.plus", "SETACL user.kim.plus anyone p", "CREATE user.lee",
 		"CREATE notices", "SETACL notices anyone lrp", "CREATE sales", "SETACL sales anyone p", "SETACL sales lee lr")
 	s.AwaitEqual(t)

@@ -108,7 +108,7 @@ func TestReplicationTurnedOnByAReload(t *testing.T) {
 	t.Parallel()
 	s := &replicaSite{pairSite: startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", "cluster.timing=wan"}},
 		cyrus.Options{Users: []string{}})}
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.declareAsync(t, s.be1.Server, s.be2.Server)
 	s.awaitStatus(t, "a marker is written", func(st pairstatus.Status) bool { return st.Lag != nil && !st.Lag.Measured.IsZero() })
 
 	noError(t, s.be1.Configure(replicateToBe2...))

@@ -29,7 +29,7 @@ func startZoneSite(t *testing.T) *zoneSite {
 	s := &zoneSite{autoSite: startAutoSite(t, harness.Options{Coordinators: 3, Frontends: 2, Args: args},
 		cyrus.Options{Backends: 5, Users: []string{"jane", "kim", "lee"}})}
 	s.be3, s.be4, s.be5 = s.rig.Node("be3"), s.rig.Node("be4"), s.rig.Node("be5")
-	s.ctl(t, "backend", "replica", "set", s.be3.Server, "--on", s.be4.Server)
+	s.declareAsync(t, s.be3.Server, s.be4.Server)
 	for _, n := range []*cyrus.Node{s.be4, s.be3} {
 		noError(t, n.Extend(s.imapdConf, s.cyrusConf))
 		noError(t, n.Restart())

@@ -415,6 +415,12 @@ func (s *site) setReplica(n, replica *server) bool {
 	if !ok {
 		return false
 	}
+	if strings.Contains(printed, "gets the mode prefer") { // scripts choose the mode and the automatic failover
+		s.operate("backend", "replica", "sync", n.Server, "off")
+	}
+	if strings.Contains(printed, "fails over automatically") {
+		s.operate("backend", "replica", "auto", n.Server, "--off")
+	}
 	if _, lines, relayed := strings.Cut(printed, "# imapd.conf\n"); relayed && s.config.is("replication", "relay") {
 		lines, _, _ = strings.Cut(lines, "# cyrus.conf")
 		// The replica is first: its reload would close the connection of the backend's sync_client, which notices that only

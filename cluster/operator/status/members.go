@@ -97,6 +97,11 @@ func FinalizePlan(s admin.Status) admin.Plan {
 		plan.Changes = append(plan.Changes, admin.Change{Action: "inherit", Name: server})
 		plan.Summary += "\n" + server + " is not registered, and will keep getting the frontends' password"
 	}
+	for _, backend := range s.VersionProtects {
+		plan.Changes = append(plan.Changes, admin.Change{Action: "set-sync", Name: backend, From: "off", To: "prefer"})
+		plan.Summary += "\n" + backend + " will get synchronous replication (prefer) as soon as that works; to prevent it: " +
+			admin.Suggest("backend replica sync", backend) + " off"
+	}
 	for _, n := range s.Nodes {
 		for _, f := range n.Findings {
 			if f.Kind == "local-account" {

@@ -48,6 +48,11 @@ func Of(ctx context.Context, s admin.Status, from Source) admin.Status {
 			s.VersionInherits = append(s.VersionInherits, string(server))
 		}
 	}
+	for backend := range from.Map.Replicas {
+		if o.Version < fsm.Version8 && o.Possible >= fsm.Version8 && from.Map.SyncPending(backend) {
+			s.VersionProtects = append(s.VersionProtects, string(backend))
+		}
+	}
 	count(&s)
 	s.Zones, s.Unzoned = zonesOf(s, placedBackends(from.Map))
 	if s.Problem == "" {

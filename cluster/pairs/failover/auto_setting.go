@@ -44,6 +44,9 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 	}
 
 	err = s.storeAuto(ctx, backend, replica, string(value))
+	if err == nil && pairjob.RecordOf(v, backend).Policy.DefaultFailover {
+		err = s.updatePair(ctx, v, backend, func(b *fsm.Backend) { b.Policy.DefaultFailover = false })
+	}
 	if it, open := v.OpenJobItem(pairjob.ItemName(backend)); err == nil && open && it.State == fsm.ItemFailed && !v.Fenced(backend) {
 		err = s.cfg.Jobs.Abort(ctx, it.ID.Job) // the operator has dealt with it
 	}

@@ -1,4 +1,5 @@
 // Package failover replaces a dead Cyrus backend with its replica, on an operator's command or automatically (auto.go).
+// It also declares replicas, and sets their mode (sync.go, sync_default.go).
 //
 // The site runs Cyrus's own replication. The leader measures how far each replica is behind (package replication). A failover is
 // planned first (plan.go). Its job (job.go) fences the backend, makes sure that it is off, repeats on the replica the renames and
@@ -59,6 +60,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		callWaiting.Handle(s.serveWaiting),
 	}})
 	s.registerAuto()
+	s.registerDefaultSync()
 	pairjob.Handle(h, cfg.Jobs, pairjob.KindFailover, s.failOver)
 }
 

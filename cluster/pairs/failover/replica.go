@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +48,11 @@ func (s *Service) declare(ctx context.Context, v *fsm.View, primary, replica mbo
 		return Report{}, err
 	}
 
+	if v.ClusterVersion() >= fsm.Version8 && !backends.HasHadReplica(v, primary) { // replacing a server makes no new pair
+		if err := pairjob.Update(ctx, s.host, primary, func(b *fsm.Backend) { b.Policy.DefaultFailover = true }); err != nil {
+			return Report{}, err
+		}
+	}
 	if err := s.admin.RememberReplication(ctx, primary, replica); err != nil {
 		return Report{}, err
 	}
@@ -61,11 +67,21 @@ func (s *Service) declare(ctx context.Context, v *fsm.View, primary, replica mbo
 	s.host.Log.Info("replica declared", "backend", primary, "replica", replica, "by", req.By)
 	lines := s.cfg.Relay.Lines(primary, replica, false)
 	return Report{Applied: true, Status: pairstatus.Of(s.host.State(), primary, nil), Lines: &lines,
-		Plan: warning + fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies.\n"+
+		Plan: warning + fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies.\n%[5]s\n"+
 			"Next, run murderctl backend join on %[1]s, and then on %[2]s. Or set them up by hand:\n"+
 			"Add these lines on both servers, and restart Cyrus. On %[2]s, copy what exists already: %[4]s\n"+
 			"Then run murderctl backend check %[2]s.\n\n%s", replica, primary, lines,
-			admin.CyrusCommand("sync_client", "-L -A"))}, nil
+			admin.CyrusCommand("sync_client", "-L -A"), describeProtection(s.host.State(), primary))}, nil
+}
+
+// describeProtection says what a pair that has just been declared will get.
+func describeProtection(v *fsm.View, backend mbox.Server) string {
+	mode := v.SyncMode(backend)
+	text := fmt.Sprintf("%s keeps its mode of replication, %s.", backend, cmp.Or(mode, "off"))
+	if v.SyncPending(backend) {
+		mode, text = fsm.SyncPrefer, "The pair gets the mode prefer once the replica is current, and any upgrade is finalized."
+	}
+	return text + describeDefaultFailover(v, backend, mode)
 }
 
 func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error) {

@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -80,12 +81,69 @@ func TestEveryCoordinatorNeedsAFenceProgram(t *testing.T) {
 	}
 }
 
-func TestNewPairHasNoAutomaticFailover(t *testing.T) {
+func TestNewPairDropsAnEarlierPairsWait(t *testing.T) {
 	s := newPairService(t)
 	for _, want := range []int{0, 60} { // a setting of an earlier pair, and then one of this pair
 		wantSuccess(t, s.host.Propose(t.Context(), fsm.SetSetting{Key: decide.SettingAuto + "be2", Value: `{"with":"be1","seconds":60}`}))
 		if r, err := s.setReplica(t.Context(), declareBe2); err != nil || r.AutoSeconds != want {
 			t.Errorf("the wait is %d, want %d: %v", r.AutoSeconds, want, err)
+		}
+	}
+}
+
+func TestDefaultFailover(t *testing.T) {
+	finalize := func(s *Service) error {
+		return s.host.Propose(t.Context(), fsm.SetClusterVersion{Version: fsm.Version8})
+	}
+	declare := func(backend, replica string) func(*Service) error {
+		return func(s *Service) error {
+			_, err := s.setReplica(t.Context(), Request{Backend: backend, Replica: replica})
+			return err
+		}
+	}
+	pair := declare("be1", "be2")
+	turnOff := func(s *Service) error {
+		_, err := s.setAuto(t.Context(), Request{Backend: "be1"})
+		return err
+	}
+	replace := func(s *Service) error {
+		return errors.Join(pairjob.DetachReplica(t.Context(), s.host, "be2"), declare("be1", "be3")(s))
+	}
+	failOver := func(s *Service) error {
+		return errors.Join(pairjob.SetFence(t.Context(), s.host, "be1", "be2"), pairjob.Promote(t.Context(), s.host, "be2"), declare("be2", "be3")(s))
+	}
+
+	type steps []func(*Service) error
+	for name, c := range map[string]struct {
+		steps steps
+		wait  time.Duration
+	}{
+		"new":                      {steps{finalize, pair}, 20 * time.Second},
+		"new, another replica":     {steps{finalize, pair, replace}, 20 * time.Second},
+		"new, failed over":         {steps{finalize, pair, failOver}, 20 * time.Second},
+		"off, declared again":      {steps{finalize, pair, turnOff, pair}, 0},
+		"off, another replica":     {steps{finalize, pair, turnOff, replace}, 0},
+		"off, failed over":         {steps{finalize, pair, turnOff, failOver}, 0},
+		"existing, declared again": {steps{pair, finalize, pair}, 0},
+		"existing, failed over":    {steps{pair, finalize, failOver}, 0},
+	} {
+		s := newPairService(t)
+		s.cfg.FenceExec = func() []string { return nil }
+		wantSuccess(t, s.host.Propose(t.Context(), fsm.PutBackend{Backend: fsm.Backend{Name: "be3"}}))
+		for _, step := range c.steps {
+			wantSuccess(t, step(s))
+		}
+
+		backend := s.host.State().Serving("be1")
+		wait := func() time.Duration {
+			return decide.AutoWait(s.host.State(), backend, s.host.State().Pair(backend).Replica())
+		}
+		if wait() != 0 {
+			t.Errorf("%s: the pair fails over while it is asynchronous, as at a restart during its setup", name)
+		}
+		wantSuccess(t, pairjob.Update(t.Context(), s.host, backend, func(b *fsm.Backend) { b.Sync = fsm.SyncPrefer }))
+		if wait() != c.wait {
+			t.Errorf("%s: the wait is %v, want %v", name, wait(), c.wait)
 		}
 	}
 }

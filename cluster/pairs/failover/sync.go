@@ -36,22 +36,28 @@ func (s *Service) setSync(ctx context.Context, req Request) (Report, error) {
 	backend := syncOwner(v, name)
 	if stricter(mode, v.SyncMode(backend)) {
 		if err := s.trySync(ctx, v, backend, mode); err != nil {
-			return Report{}, err
+			return Report{}, outcome.Refuse("nothing was changed: %v", err)
 		}
 	}
 
-	plan := describeMode(backend, mode) + unprotectedWarning(s.cfg.Status.OfLeader(ctx, backend), mode)
-	servers := []mbox.Server{backend}
-	if replica := v.Pair(backend).Replica(); replica != "" { // it may take over meanwhile
-		servers = append(servers, replica)
+	plan := describeMode(backend, mode) + describeDefaultFailover(v, backend, mode) + unprotectedWarning(s.cfg.Status.OfLeader(ctx, backend), mode)
+	if err := s.noteSyncOff(ctx, v, backend, mode); err != nil {
+		return Report{}, err
 	}
-	for _, server := range servers {
-		if err := pairjob.Update(ctx, s.host, server, func(b *fsm.Backend) { b.Sync = mode }); err != nil {
-			return Report{}, err
-		}
+	if err := s.updatePair(ctx, v, backend, func(b *fsm.Backend) { b.Sync, b.Policy.SyncChosen = mode, true }); err != nil {
+		return Report{}, err
 	}
 	s.host.Log.Warn("synchronous replication set", "backend", backend, "mode", req.Sync, "by", req.By)
 	return Report{Status: pairstatus.Of(s.host.State(), backend, nil), Applied: true, Plan: plan}, nil
+}
+
+// updatePair changes the record of a backend, and then that of its replica, which may take over meanwhile.
+func (s *Service) updatePair(ctx context.Context, v *fsm.View, backend mbox.Server, change func(*fsm.Backend)) error {
+	err := pairjob.Update(ctx, s.host, backend, change)
+	if replica := v.Pair(backend).Replica(); err == nil && replica != "" {
+		return pairjob.Update(ctx, s.host, replica, change)
+	}
+	return err
 }
 
 // syncOwner returns the server whose record has the mode for a server's users.
@@ -61,18 +67,19 @@ func stricter(mode, than fsm.SyncMode) bool {
 	return mode != than && (than == fsm.SyncOff || mode == fsm.SyncRequire)
 }
 
+// trySync returns why a mode would stop a backend's mail, and what to do about it, or nil.
 func (s *Service) trySync(ctx context.Context, v *fsm.View, backend mbox.Server, mode fsm.SyncMode) error {
 	replica, paired := relay.Target(v, backend)
 	if !paired {
-		return outcome.Refuse("%s is not an active backend with a replica: see murderctl backend replica list", backend)
+		return fmt.Errorf("%s is not an active backend with a replica: see murderctl backend replica list", backend)
 	}
 
 	for _, server := range []mbox.Server{backend, replica} { // the mode follows the users to the replica
 		switch err := s.checkRelease(ctx, server); {
 		case errors.Is(err, cyrusadmin.ErrNoBarriers):
-			return outcome.Refuse("nothing was changed: %v. Upgrade Cyrus there first", err)
+			return fmt.Errorf("%w. Upgrade Cyrus there first", err)
 		case err != nil:
-			return outcome.Refuse("nothing was changed: %s cannot be read: %v; run murderctl backend check %s", server, err, admin.ShellWord(server))
+			return fmt.Errorf("%s cannot be read: %w; run murderctl backend check %s", server, err, admin.ShellWord(server))
 		}
 	}
 
@@ -80,10 +87,7 @@ func (s *Service) trySync(ctx context.Context, v *fsm.View, backend mbox.Server,
 	if err == nil && mode == fsm.SyncRequire {
 		err = s.cfg.Relay.CheckNoCache(ctx, backend)
 	}
-	if err != nil {
-		return outcome.Refuse("nothing was changed: %v", err)
-	}
-	return nil
+	return err
 }
 
 func (s *Service) checkRelease(ctx context.Context, server mbox.Server) error {
@@ -137,11 +141,22 @@ func describeMode(backend mbox.Server, mode fsm.SyncMode) string {
 	}
 }
 
+// describeDefaultFailover is empty unless a backend's automatic failover depends on its mode.
+func describeDefaultFailover(v *fsm.View, backend mbox.Server, mode fsm.SyncMode) string {
+	switch {
+	case !pairjob.RecordOf(v, backend).Policy.DefaultFailover:
+		return ""
+	case mode == fsm.SyncOff:
+		return "\nWith the mode off, it fails over only on your command."
+	}
+	return fmt.Sprintf("\nWhile it is protected, it fails over automatically after %d seconds.", decide.DefaultAutoSeconds)
+}
+
 // unprotectedWarning says why a mode that is being set does not protect the backend yet, or is empty.
 func unprotectedWarning(before pairstatus.Status, mode fsm.SyncMode) string {
 	reason := cmp.Or(before.RedundancyReason, before.UnprotectedReason)
 	switch {
-	case mode == fsm.SyncOff || reason == "":
+	case mode == fsm.SyncOff || reason == "" || before.SyncPending && !before.LacksReplica():
 		return ""
 	case mode == fsm.SyncRequire && before.Deferring:
 		return fmt.Sprintf("\nWARNING: %s defers all mail now: %s. To accept mail without a second copy: %s",

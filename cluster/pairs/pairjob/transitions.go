@@ -21,7 +21,7 @@ func MakeReplica(ctx context.Context, h *service.Host, checked fsm.Backend, prim
 
 // DetachReplica takes a server from replica to single. It is drained, because it still has copies.
 func DetachReplica(ctx context.Context, h *service.Host, replica mbox.Server) error {
-	return Update(ctx, h, replica, func(b *fsm.Backend) { b.ReplicaOf, b.Drain, b.Sync = "", true, fsm.SyncOff })
+	return Update(ctx, h, replica, func(b *fsm.Backend) { b.ReplicaOf, b.Drain, b.Sync, b.Policy = "", true, fsm.SyncOff, fsm.PairPolicy{} })
 }
 
 // SetFence takes a backend from active to failing over, or from returned to failed over.
@@ -45,7 +45,9 @@ func LiftFence(ctx context.Context, h *service.Host, backend mbox.Server, forget
 // Promote takes a server from replica to single, and thereby its backend from failing over to failed over.
 func Promote(ctx context.Context, h *service.Host, replica mbox.Server) error {
 	return Update(ctx, h, replica, func(b *fsm.Backend) {
-		b.ReplicaOf, b.Pending, b.Sync = "", false, h.State().SyncMode(replica)
+		v := h.State()
+		backend := RecordOf(v, v.Active(replica))
+		b.ReplicaOf, b.Pending, b.Sync, b.Policy = "", false, backend.Sync, backend.Policy
 	})
 }
 
@@ -67,7 +69,7 @@ func MarkEmptied(ctx context.Context, h *service.Host, backend mbox.Server) erro
 	return Update(ctx, h, backend, func(b *fsm.Backend) {
 		unfence(b)
 		b.ReplicaOf, b.Drain = "", true // a switchover may have committed just before the fence
-		b.Sync = fsm.SyncOff
+		b.Sync, b.Policy = fsm.SyncOff, fsm.PairPolicy{}
 	})
 }
 

@@ -142,6 +142,15 @@ func rejoinFlag(v *fsm.View, st Status) string {
 // syncFindings omits what other findings say: that a backend is down, or that its mail has no second copy.
 func (s Status) syncFindings(v *fsm.View) []admin.Finding {
 	down := s.Lag != nil && s.Lag.BackendError != ""
+	if s.staysOff && !down {
+		return []admin.Finding{{Level: admin.LevelProblem, Kind: "sync", Subject: s.Backend,
+			Detail: fmt.Sprintf("%s cannot replicate synchronously: %s", s.Backend, s.UnprotectedReason),
+			Impact: fmt.Sprintf("A lost disk on %s can lose acknowledged mail.", s.Backend),
+			Diagnosis: admin.Diagnose("stays-off", s.Backend+" is not protected yet",
+				admin.Do("remove that cause, and the pair gets the mode prefer automatically"),
+				admin.Run(admin.Suggest("backend replica sync", s.Backend)+" off").When("or to accept that risk"))}}
+	}
+
 	delayed := s.Protection != nil && s.Protection.Delay != "" && s.Sync != fsm.SyncOff
 	if !s.syncFails && delayed && !down && !s.LacksReplica() {
 		return []admin.Finding{{Level: admin.LevelProblem, Kind: "sync", Subject: s.Backend, Since: s.Protection.Since,

@@ -1,6 +1,7 @@
 package pairstatus
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -52,7 +53,19 @@ func (s *Status) judgeProtection(barrier error) {
 	s.Deferring = s.syncFails && !s.stalled && s.Sync == fsm.SyncRequire
 }
 
-// DescribeSync is the mode and the protection for people, or "" if replication is not synchronous. After a failure it is the
+// explainPending adds why the pair does not have the default mode yet. It follows judgeRedundancy.
+func (s *Status) explainPending(v *fsm.View, obstacle error) {
+	switch {
+	case v.ClusterVersion() < fsm.Version8:
+		s.UnprotectedReason = "it gets the mode prefer when the upgrade is finalized"
+	case obstacle != nil && !s.LacksReplica():
+		s.UnprotectedReason, s.staysOff = obstacle.Error(), true
+	default:
+		s.UnprotectedReason = cmp.Or(s.RedundancyReason, "it gets the mode prefer once its replica is known to be current")
+	}
+}
+
+// DescribeSync is the mode and the protection for people, or "" if an operator has chosen off. After a failure it is the
 // verdict on the acknowledged mail.
 func (s Status) DescribeSync() string {
 	switch verdict := s.Acknowledged; {
@@ -62,6 +75,8 @@ func (s Status) DescribeSync() string {
 		return "the report of lost mail was dismissed"
 	case verdict != nil:
 		return verdict.Summary()
+	case s.SyncPending:
+		return "not protected yet"
 	case s.Sync == fsm.SyncOff:
 		return ""
 	case s.Protected:

@@ -67,6 +67,8 @@ func (s *Service) Local() []Status {
 		status.Protection, status.Acknowledged = syncrep.Describe(v, facts)
 		if status.Sync != fsm.SyncOff {
 			status.judgeProtection(syncrep.Check(v, facts))
+		} else if status.SyncPending {
+			status.explainPending(v, facts.StaysOff)
 		}
 		list = append(list, status)
 	}

@@ -45,6 +45,9 @@ type Status struct {
 	Deferring         bool         `json:"deferring,omitempty"`
 	syncFails         bool         // no barrier passes
 	stalled           bool         // that is so only for a few users
+	// SyncPending is set while the pair waits for the default mode, prefer. UnprotectedReason then says why.
+	SyncPending bool `json:"sync_pending,omitempty"`
+	staysOff    bool // until an operator acts
 	// Protection is the recorded status of a synchronous pair. Acknowledged says whether its replica has all acknowledged mail;
 	// it is set in a failover's plan, and for a backend that does not respond or has failed over.
 	Protection   *syncrep.Protection `json:"protection,omitempty"`
@@ -57,6 +60,8 @@ type Status struct {
 	Job         *pairjob.Job `json:"job,omitempty"` // its latest failover or return
 	// AutoFence says whether an automatic failover depends on the fence program: required or optional.
 	AutoFence string `json:"auto_fence,omitempty"`
+	// AutoDefault means that no operator has set the automatic failover, and that the pair has it while it is synchronous.
+	AutoDefault bool `json:"auto_default,omitempty"`
 	// PowersOff is whether the leader has a failover.fence_exec.
 	PowersOff bool `json:"powers_off,omitempty"`
 }
@@ -118,7 +123,7 @@ func Of(v *fsm.View, name mbox.Server, jobs map[mbox.Server]*pairjob.Job) Status
 		s.AutoSeconds = int(decide.AutoWait(v, name, mbox.Server(s.Replica)).Seconds())
 		s.AutoFence = decide.AutoFence(v, name, mbox.Server(s.Replica))
 		if pair.State != fsm.PairReplica {
-			s.Sync = v.SyncMode(name)
+			s.Sync, s.SyncPending, s.AutoDefault = v.SyncMode(name), v.SyncPending(name), pairjob.RecordOf(v, name).Policy.DefaultFailover
 		}
 		return s
 	}

@@ -16,6 +16,8 @@ type Facts struct {
 	Lag *Lag
 	// Sync is zero unless the pair is synchronous.
 	Sync Sync
+	// StaysOff is what an operator must change before the pair can get the default mode.
+	StaysOff error
 	// Blocked is why a backend that seems dead has not failed over automatically.
 	Blocked error
 }

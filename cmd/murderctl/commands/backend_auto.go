@@ -15,9 +15,9 @@ func newReplicaAuto(c *ctl) *cobra.Command {
 		Use: "auto BACKEND {--after DURATION | --off}", Short: "Turn automatic failover on or off for a backend", Args: cobra.ExactArgs(1),
 		Long: "If no node has reached a backend for the given time, its users switch to its replica. When it\n" +
 			"responds again, its late mail is recovered and it becomes the replica. Run it on a coordinator.\n\n" +
-			"A synchronous pair fails over only while it is protected, and needs no fence program: use 20s.\n" +
-			"Any other backend must be powered off with failover.fence_exec: choose a time that is longer\n" +
-			"than a reboot takes.\n\n" +
+			"A synchronous pair fails over only while it is protected, and needs no fence program. A new pair\n" +
+			"does so after 20s by default. Any other backend must be powered off with failover.fence_exec: choose\n" +
+			"a time that is longer than a reboot takes.\n\n" +
 			"Without --fence, a pair keeps its setting. A synchronous pair starts with optional.",
 		Example: "  murderctl backend replica auto be1.example.org --after 20s\n" +
 			"  murderctl backend replica auto be1.example.org --after 5m --fence required\n" +
@@ -42,7 +42,7 @@ func newReplicaAuto(c *ctl) *cobra.Command {
 	}
 	return c.reportsChange(cmd, func(args []string) (bool, error) {
 		pair, err := c.activePair(cmd, args[0])
-		return pair.AutoSeconds != int(after.Seconds()) || *fence != "" && *fence != pair.AutoFence, err
+		return *off && pair.AutoDefault || pair.AutoSeconds != int(after.Seconds()) || *fence != "" && *fence != pair.AutoFence, err
 	})
 }
 

@@ -96,7 +96,8 @@ func newReplicaSet(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "set BACKEND --on REPLICA", Short: "Declare the server that a backend replicates to", Args: cobra.ExactArgs(1),
 		Long: "REPLICA is a registered backend without mailboxes. From now on it gets no users, and its mailboxes\n" +
-			"count as copies. Declare it before you start the replication, which Cyrus's sync_client does.",
+			"count as copies. Declare it before you start the replication, which Cyrus's sync_client does.\n\n" +
+			"Once the replica is current, a new pair gets the mode prefer and automatic failover.",
 		Example: "  murderctl backend replica set be1.example.org --on be1r.example.org",
 	}
 	on := cmd.Flags().String("on", "", "servername of the `replica`")

@@ -23,7 +23,8 @@ func (u *upgrade) notes(ctx context.Context, s admin.Status) []string {
 	notes := []string{`first run the new "murderd config check --ask" on each frontend and coordinator: ` +
 		"it names the keys that you must set, and the backends whose certificates would be refused",
 		"if the coordinators lack move.authname, set it: reusing a user name and a MOVE between backends can need it",
-		"before you finalize, run murderctl doctor: it names the scripts, MTAs and load balancers that need node.trusted_accounts"}
+		"before you finalize, run murderctl doctor: it names the scripts, MTAs and load balancers that need node.trusted_accounts",
+		`pairs with the mode off get prefer when you finalize: to keep one off, run "murderctl backend replica sync BACKEND off" on an upgraded coordinator`}
 	switch public, err := u.publicMailboxes(ctx); {
 	case err != nil:
 		notes = append(notes, fmt.Sprintf("the shared mailboxes that every user can read could not be listed: %v", err))

@@ -30,7 +30,7 @@ func checkProtected(pairs []pairstatus.Status) error {
 		case p.State != pairstatus.StateActive && p.Job != nil && !p.Job.Finished:
 			return fmt.Errorf("the failover or return of %s has not finished: see murderctl status", p.Backend)
 		case p.State != pairstatus.StateActive, p.Protected:
-		case p.Sync != fsm.SyncOff:
+		case p.Sync != fsm.SyncOff, p.SyncPending:
 			return fmt.Errorf("%s is not protected: %s", p.Backend, cmp.Or(p.UnprotectedReason, "see murderctl doctor"))
 		case p.Replica != "":
 			return fmt.Errorf("%s is not synchronous: run murderctl backend replica sync %s prefer", p.Backend, admin.ShellWord(p.Backend))

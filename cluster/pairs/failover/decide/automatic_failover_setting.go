@@ -15,6 +15,8 @@ const (
 	SettingAuto = "auto-failover/"
 	minAutoWait = time.Second
 	maxAutoWait = 24 * time.Hour
+	// DefaultAutoSeconds is the wait of a pair with fsm.PairPolicy.DefaultFailover.
+	DefaultAutoSeconds = 20
 
 	// The values of --fence.
 	FenceRequired = "required"
@@ -36,6 +38,11 @@ func autoOf(v *fsm.View, backend, replica mbox.Server) AutoSetting {
 		if json.Unmarshal([]byte(v.Setting(SettingAuto+string(pair[0]))), &set) == nil && set.With == pair[1] {
 			return set
 		}
+	}
+
+	// Without synchronous replication, a failover after so short a wait would lose mail.
+	if b, _ := v.Backend(backend); b.Policy.DefaultFailover && b.Sync != fsm.SyncOff && replica != "" {
+		return AutoSetting{With: replica, Seconds: DefaultAutoSeconds, FenceOptional: true}
 	}
 	return AutoSetting{}
 }

@@ -28,8 +28,9 @@ murder_frontend_secrets: {}
 # For a replica: its backend. This decides the roles only when the pair is built, so leave it after a failover.
 murder_replica_of: ""
 # For each pair, from the replica's variables: prefer or require, and the wait before an automatic failover (empty: never).
-murder_sync: prefer
-murder_failover_after: 20s
+# "default" changes nothing: a new pair gets prefer and 20s, and keeps what an operator sets later.
+murder_sync: default
+murder_failover_after: default
 # The MTA that relays Sieve's redirects and replies, as host[:port]. Empty: each Cyrus server's sendmail.
 murder_smtp_host: ""
 # Your own options for imapd.conf. Removing one here does not remove it there. Example: {maxmessagesize: "50000000"}

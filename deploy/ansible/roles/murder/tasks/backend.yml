@@ -53,15 +53,31 @@
       murder.cluster.murderctl: {argv: [backend, set, "{{ inventory_hostname }}", "--zone={{ murder_zone }}"]}
       delegate_to: "{{ murder_admin_host }}"
 
-    # Both commands refuse until the backend has connected to its new replica.
-    - name: Set synchronous replication and automatic failover
-      murder.cluster.murderctl: {argv: "{{ ['backend', 'replica'] + item }}"}
-      loop:
-        - [sync, "{{ inventory_hostname }}", "{{ murder_sync }}"]
-        - [auto, "{{ inventory_hostname }}", "{{ '--after=' ~ murder_failover_after if murder_failover_after else '--off' }}"]
+    # This refuses until the backend has connected to its new replica.
+    - name: Set the mode of replication
+      murder.cluster.murderctl: {argv: [backend, replica, sync, "{{ inventory_hostname }}", "{{ murder_sync }}"]}
       delegate_to: "{{ murder_admin_host }}"
       register: murder_setting
       until: murder_setting is succeeded
       retries: 6
       delay: 5
-      when: murder_replica_of is truthy
+      when: murder_replica_of is truthy and murder_sync != 'default'
+
+    - name: Wait for the default mode, without which automatic failover needs a fence program
+      murder.cluster.murderctl: {argv: [backend, replica, list], query: true}
+      delegate_to: "{{ murder_admin_host }}"
+      register: murder_pairs
+      until: murder_pairs.json | default([]) | selectattr('backend', 'eq', murder_replica_of) | selectattr('sync_pending', 'defined') | list == []
+      retries: 60
+      delay: 5
+      when: murder_replica_of is truthy and murder_failover_after is truthy and murder_failover_after != 'default' and not ansible_check_mode
+
+    - name: Set automatic failover
+      murder.cluster.murderctl:
+        argv: [backend, replica, auto, "{{ inventory_hostname }}", "{{ '--after=' ~ murder_failover_after if murder_failover_after else '--off' }}"]
+      delegate_to: "{{ murder_admin_host }}"
+      register: murder_setting
+      until: murder_setting is succeeded
+      retries: 6
+      delay: 5
+      when: murder_replica_of is truthy and murder_failover_after != 'default'

@@ -16,7 +16,7 @@
       A load balancer cannot be a frontend, because both need the mail ports.: "{{ not (murder_is_balancer and murder_is_frontend) }}"
       murder_replica_of must name a host in murder_backends.: "{{ not murder_replica_of or murder_replica_of in groups.murder_backends }}"
       A backend can have one replica, and a replica none.: "{{ murder_replicas | length <= (0 if murder_replica_of else 1) }}"
-      murder_sync must be prefer or require.: "{{ murder_sync in ['prefer', 'require'] }}"
+      murder_sync must be default, prefer or require.: "{{ murder_sync in ['default', 'prefer', 'require'] }}"
       Set murder_address to the IP address of this host.: >-
         {{ murder_address is match('[0-9A-Fa-f.:]+$') or not (murder_runs_haproxy or murder_is_frontend and murder_haproxy_hosts) }}
       Set murder_domains to a list of your mail domains.: "{{ not murder_is_mta or murder_domains is not string and murder_domains | length > 0 }}"
