@@ -195,9 +195,11 @@ func (o *object) readNames(user, first, second string) {
 	o.read = func(c *client) (string, error) {
 		var found []string
 		for i, command := range []string{first, second} {
-			if _, err := c.imap(user, command); err == nil {
+			_, err := c.imap(user, command)
+			staleRecord := o.unknown != nil && isRefusal(err, "temporarily unavailable on its server") // a crash can leave the old name missing
+			if err == nil {
 				found = append(found, []string{"first", "second"}[i])
-			} else if !isRefusal(err, "does not exist") {
+			} else if !staleRecord && !isRefusal(err, "does not exist") {
 				return "", err
 			}
 		}
