@@ -14,6 +14,8 @@ type Entry struct {
 	// Owners are two different ones if the entry must be replicated together with the changes of both.
 	Owners   [2]mbox.UserID
 	Renames  bool
+	Names    [2]string // its arguments, or the only one twice
+	Whole    bool      // it stands for all of a user's mailboxes
 	Appended mbox.Name // the mailbox, if it has new mail
 	// Alone replaces Line in a retry, if that also names another owner's mailbox, which may be the cause of the failure.
 	Alone string
@@ -32,7 +34,7 @@ func Parse(line string, ns mbox.Namespace) (Entry, error) {
 		return Entry{}, fmt.Errorf("%.200q is not an entry of the sync log", line)
 	}
 
-	e, kind := Entry{Line: line}, strings.ToUpper(kind)
+	e, kind := Entry{Line: line, Names: [2]string{first, second}}, strings.ToUpper(kind)
 	switch strings.TrimPrefix(kind, "UN") {
 	case "USER", "META", "SIEVE", "SEEN", "SUB":
 		e.Owners = [2]mbox.UserID{mbox.UserID(first), mbox.UserID(first)}
@@ -43,6 +45,8 @@ func Parse(line string, ns mbox.Namespace) (Entry, error) {
 	switch {
 	case kind == "RENAME":
 		e.Renames = true
+	case kind == "USER":
+		e.Whole = true
 	case kind == "APPEND":
 		e.Appended = mbox.Name(first)
 	case kind == "DOUBLEMAILBOX" && e.Owners[0] != e.Owners[1]: // the source of a copy is named only to save the upload

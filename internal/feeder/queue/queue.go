@@ -221,22 +221,22 @@ func (q *Queue) count(b Batch, n int) {
 	}
 }
 
-// Finish ends a batch. The caller must first add all that has been logged since: Cyrus reports success for a mailbox that it has
-// skipped because of a rename (sync_support.c, find_reserve_all), so the batch is then repeated with that rename.
+// Finish ends a batch. The caller must first add all that has been logged since.
 func (q *Queue) Finish(b Batch, succeeded bool, now time.Time) {
 	q.count(b, -1)
-	renamed := slices.ContainsFunc(b.Owners, func(id mbox.UserID) bool {
-		return slices.ContainsFunc(q.owners[id].items, func(it *item) bool { return it.Renames && it.position > b.end })
-	})
+	var items []*item
+	for _, id := range b.Owners {
+		items = append(items, q.owners[id].items...)
+	}
+	end := unskipped(items, b.end)
 
 	for _, id := range b.Owners {
 		o := q.owners[id]
 		o.running = 0
 		switch {
-		case renamed:
-		case succeeded:
-			q.confirm(id, b.end)
-		default:
+		case succeeded && o.items[0].position <= end:
+			q.confirm(id, end)
+		case !succeeded && end == b.end:
 			o.failures++
 			o.retryAt = now.Add(backoff(o.failures))
 		}
@@ -248,6 +248,34 @@ func (q *Queue) Finish(b Batch, succeeded bool, now time.Time) {
 	if q.confirmed > len(q.items)/2 {
 		q.items, q.confirmed = slices.DeleteFunc(q.items, func(it *item) bool { return it.confirmed }), 0
 	}
+}
+
+// unskipped returns up to where a batch has certainly been replicated. Cyrus reports success for a mailbox that it has skipped because
+// of a later rename (sync_support.c, find_reserve_all). Other renames must not count, or a user who keeps renaming is never confirmed.
+func unskipped(items []*item, end uint64) uint64 {
+	var names []string
+	earlier := map[string][]string{}
+	for _, it := range items {
+		if it.Renames && it.position > end {
+			names = append(names, it.Names[0])
+		} else if it.Renames {
+			earlier[it.Names[1]] = append(earlier[it.Names[1]], it.Names[0])
+		}
+	}
+
+	skipped := map[string]bool{}
+	for i := 0; i < len(names); i++ {
+		if !skipped[names[i]] {
+			skipped[names[i]], names = true, append(names, earlier[names[i]]...)
+		}
+	}
+
+	for _, it := range items {
+		if skipped[it.Names[0]] || skipped[it.Names[1]] || it.Whole && len(skipped) > 0 {
+			end = min(end, it.position-1)
+		}
+	}
+	return end
 }
 
 // backoff is zero after one failure, which is normal when a mailbox changes during its replication.

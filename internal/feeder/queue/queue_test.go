@@ -96,10 +96,14 @@ func (w *world) finish(i int, succeeded bool) {
 		w.failures++
 	}
 
-	skipped := slices.ContainsFunc(w.log[a.after:], func(e logged) bool {
-		return e.Renames && (slices.Contains(a.Owners, e.Owners[0]) || slices.Contains(a.Owners, e.Owners[1]))
-	})
 	for i, e := range w.log[:a.after] {
+		name := e.Names[1]
+		for _, later := range w.log[i+1 : a.after] {
+			if later.Renames && later.Names[0] == name {
+				name = later.Names[1]
+			}
+		}
+		skipped := slices.ContainsFunc(w.log[a.after:], func(later logged) bool { return later.Renames && later.Names[0] == name })
 		w.log[i].safe = e.safe || succeeded && !skipped && slices.Contains(a.Lines, e.Line)
 	}
 }
@@ -140,7 +144,8 @@ func (w *world) drain() {
 
 func TestEveryOrderOfEvents(t *testing.T) {
 	for _, script := range [][]string{
-		{"MAILBOX user.a", "MAILBOX user.b", "RENAME user.a.x user.b.x", "UNUSER a"},
+		{"MAILBOX user.a.x", "MAILBOX user.b", "RENAME user.a.x user.b.x", "UNUSER a"},
+		{"MAILBOX user.a.x", "RENAME user.a.x user.a.y", "RENAME user.a.y user.b.z", "RENAME user.b.z user.a.x"},
 		{"MAILBOX user.a", "SUB marker 1", "MAILBOX user.a", "SUB marker 2"},
 		{"RENAME user.a.x shared.y", "RENAME user.b.x shared.x", "SUB marker 1", "RENAME user.b.x shared.x"},
 	} {
@@ -168,7 +173,7 @@ func TestRandomEvents(t *testing.T) {
 		var script []string
 		for i := range 80 {
 			a, b := random.IntN(30), random.IntN(30)
-			script = append(script, []string{fmt.Sprintf("MAILBOX user.u%d", a), fmt.Sprintf("APPEND user.u%d", a), fmt.Sprintf("META u%d", a),
+			script = append(script, []string{fmt.Sprintf("MAILBOX user.u%d", a), fmt.Sprintf("APPEND user.u%d.x", a), fmt.Sprintf("META u%d", a),
 				fmt.Sprintf("RENAME user.u%d.x user.u%d.x", a, b), fmt.Sprint("SUB marker ", i)}[random.IntN(5)])
 		}
 
@@ -205,6 +210,20 @@ func TestBarrierOvertakesBacklog(t *testing.T) {
 	q.Want([]mbox.UserID{"u99"}, q.Position())
 	if got := all(q, start.Add(settleTime)); len(got) != 1 || got[0].Owners[0] != "u99" {
 		t.Errorf("after a barrier: %v", got)
+	}
+}
+
+// Clients do not wait while a pair is not protected, so a user can rename another folder during every batch.
+func TestRenamesOfOtherFoldersDelayNothing(t *testing.T) {
+	q, now := New(marker), start.Add(settleTime)
+	q.Add(entry(t, "MAILBOX user.a"), start)
+	q.Add(entry(t, "MAILBOX user.a.x"), start)
+	b := all(q, now)[0]
+	q.Add(entry(t, "RENAME user.a.x user.a.y"), now)
+	q.Finish(b, true, now)
+
+	if q.Pending(nil, 1) || !q.Pending(nil, 2) {
+		t.Errorf("the queue has %q", q.Lines())
 	}
 }
 
