@@ -45,6 +45,7 @@ func TestRetryIsStoredOnce(t *testing.T) {
 
 	w.loseReply("bare")
 	p.send("Subject: bare\r\n\r\n.x\r\n", "alice@example.org", "dave@example.org")
+	p.empty(time.Minute) // or the next message could lose its reply instead
 	p.send("Subject: bare\r\n\r\n.x\r\n", "dave@example.org")
 	p.empty(time.Minute)
 	eventually(t, func() error {
