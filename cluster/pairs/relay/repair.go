@@ -22,6 +22,7 @@ func (c *session) repairBefore(r csync.Request) {
 	c.avoidCrash(r)
 	c.placeOrphan(r)
 	c.awaitPlacement(r)
+	c.saveSubscriptions(r)
 }
 
 // withPair logs in to both servers as their administrator.

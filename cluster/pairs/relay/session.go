@@ -52,6 +52,8 @@ type session struct {
 	placed           *failure // the last that placeRefused has seen
 	merging          string   // see followMerge
 
+	subscriptions atomic.Pointer[savedSubscriptions] // for the latest removal of a user
+
 	admitted atomic.Bool // its login is confirmed
 	relaying atomic.Bool // it has a connection to the replica
 	caches   atomic.Bool // it has sync_cache_db_path
@@ -236,7 +238,7 @@ func (c *session) receive(client io.Writer, replica *csync.Replica) error {
 		}
 		c.recordResult(accepted, refused)
 		c.suspectRefused(refused)
-		c.keepSubscriptions(accepted)
+		c.restoreSubscriptions(accepted)
 		c.lookup.received(buf[:n])
 
 		if uploads(refused) && c.dialogue.refused().isMalformed() {
