@@ -34,7 +34,7 @@ func (s *Service) compare(ctx context.Context, backend, replica mbox.Server) (a 
 		return decide.Aligned(names), point, nil
 	}
 	draft := decide.Align(v, backend, names, point.Index)
-	if syncrep.HasAllChanges(v, backend) && !point.RolledBack {
+	if certain, _ := syncrep.HasAllChanges(v, backend); certain && !point.RolledBack {
 		draft.TrustFolders()
 	}
 	a, err = s.confirm(ctx, replica, draft)

@@ -49,11 +49,18 @@ func storedVerdict(v *fsm.View, backend mbox.Server, seal int64) *supervisor.Ver
 }
 
 // HasAllChanges reports whether a backend's replica has every acknowledged change, and not only mail. That is final once the
-// backend is fenced.
-func HasAllChanges(v *fsm.View, backend mbox.Server) bool {
+// backend is fenced. presumed is also true if only a silent frontend or witness could know otherwise.
+func HasAllChanges(v *fsm.View, backend mbox.Server) (certain, presumed bool) {
 	record, _ := v.Protection(backend)
+	if v.ClusterVersion() < fsm.Version8 || record.Status != fsm.ProtectionIn {
+		return false, false
+	}
+	if record.Seal == 0 {
+		return true, true
+	}
+
 	verdict := storedVerdict(v, backend, record.Seal)
-	return v.ClusterVersion() >= fsm.Version8 && record.Status == fsm.ProtectionIn && (record.Seal == 0 || verdict != nil && verdict.Safe)
+	return verdict != nil && verdict.Safe, verdict != nil && (verdict.Safe || verdict.Unknown)
 }
 
 // Seal returns the final verdict on a backend that has just been fenced, and stores it. It returns nil if there is no record.
