@@ -209,7 +209,7 @@ func (d *delivery) settleAll(rcpts []*recipient, rep reply) {
 
 var (
 	errSwitching = errors.New("the backend is being switched over")
-	errRepeats   = errors.New("some recipients already have the message")
+	errRepeats   = errors.New("some recipients may already have the message")
 )
 
 // attempt delivers over one connection. It returns nil if all recipients are settled, or will be.

@@ -42,7 +42,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		})),
 		searches: obs.Register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_duplicate_searches_total",
-			Help: "Searches for an earlier copy of a message, by result (found, absent, failed, skipped). Only found prevents the delivery.",
+			Help: "Searches for an earlier copy of a message, by result (found, absent, failed, late, skipped).",
 		}, []string{"result"})),
 		alerts: obs.Register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_alerts_total",

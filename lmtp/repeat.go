@@ -25,6 +25,8 @@ const (
 	// A user's account pays only for searches that take longer than slowSearch.
 	slowSearch = 250 * time.Millisecond
 	maxMarks   = 4096
+	// deferralAge covers an MTA's first retries. Older mail is delivered without a complete search.
+	deferralAge = 15 * time.Minute
 
 	// Each backend has these accounts too, which are no valid mailbox names.
 	delayedMail, failedLogins mbox.Name = ".delayed", ".failed"
@@ -105,8 +107,14 @@ func (r *repeats) spend(account mbox.Name, took time.Duration, now time.Time) bo
 	return r.spent[account] < searchBudget
 }
 
-// settleRepeats accepts the message for the recipients who already have it, and reports whether there are any.
-func (t *transfer) settleRepeats(r *repeats, rcpts []*recipient) (found bool) {
+// defers reports whether a recipient should wait for a search that there has been no time for.
+func defers(account mbox.Name, result string, queued int64, now time.Time) bool {
+	return (result == "late" || result == "skipped") && account != delayedMail && now.Sub(time.Unix(queued, 0)).Abs() < deferralAge
+}
+
+// settleRepeats accepts the message for the recipients who already have it, and defers it for those who may. It reports whether
+// there are any.
+func (t *transfer) settleRepeats(r *repeats, rcpts []*recipient) (settled bool) {
 	if t.cfg.IMAP == nil || t.msg.ids.queued == 0 || t.msg.ids.message == "" {
 		return false
 	}
@@ -128,9 +136,11 @@ func (t *transfer) settleRepeats(r *repeats, rcpts []*recipient) (found bool) {
 		}
 		t.srv.metrics.searches.WithLabelValues(result).Inc()
 		if result == "found" {
-			found = true
 			t.conclude(rc, replyRepeat)
+		} else if defers(account, result, t.msg.ids.queued, began) {
+			t.settle(rc, replyUnsearched)
 		}
+		settled = settled || rc.settled
 	}
-	return found
+	return settled
 }

@@ -52,7 +52,11 @@ func (t *transfer) search(ctx context.Context, r *repeats, rc *recipient) string
 	case err == nil:
 		return "absent"
 	}
-	t.log.Warn("cannot search for an earlier copy; delivering the message", "mailbox", string(rc.route.Name), "backend", string(t.c.server), "err", err)
+
+	t.log.Warn("cannot search for an earlier copy of the message", "mailbox", string(rc.route.Name), "backend", string(t.c.server), "err", err)
+	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
+		return "late"
+	}
 	return "failed"
 }
 

@@ -114,6 +114,28 @@ func TestSearchesHaveABudget(t *testing.T) {
 	}
 }
 
+func TestOnlyALikelyRetryWaitsForItsSearch(t *testing.T) {
+	now := time.Unix(100_000, 0)
+	for _, c := range []struct {
+		account mbox.Name
+		result  string
+		age     time.Duration
+		want    bool
+	}{
+		{"user.a", "late", 5 * time.Minute, true},
+		{"user.a", "skipped", 5 * time.Minute, true},
+		{"user.a", "failed", 5 * time.Minute, false},
+		{"user.a", "absent", 5 * time.Minute, false},
+		{"user.a", "late", deferralAge, false},
+		{"user.a", "late", -deferralAge, false},
+		{delayedMail, "late", 5 * time.Minute, false},
+	} {
+		if got := defers(c.account, c.result, now.Add(-c.age).Unix(), now); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
 func TestOnlyTheSameMessageIsACopy(t *testing.T) {
 	const (
 		trace = "Return-Path: <a@b>\r\nReceived: by be1\r\nX-Sieve: CMU\r\nReceived: by f1\r\n"
