@@ -91,7 +91,8 @@ type watcher struct {
 func (m *Monitor) watch(a *supervisor.Assignment) *watcher {
 	backend, replica := a.Backend, a.Replica
 	point, now := Last(m.host.State(), backend, replica), m.host.Now()
-	point.Settled = cmp.Or(point.Settled, cmp.Or(point.Time, now).Add(-settleTime))
+	reversed := Last(m.host.State(), replica, backend) // a server that rejoins may have lost files long ago, in its outage
+	point.Settled = cmp.Or(point.Settled, reversed.Settled, cmp.Or(point.Time, now).Add(-settleTime))
 	point.Unchecked = point.Unchecked || now.Sub(point.Seen) > MaxUnobserved // long enough for a reboot
 	w := &watcher{Monitor: m, backend: backend, replica: replica, report: a.Report,
 		point: point, marked: now, graceFrom: now, progress: newProgress(point, now), closure: closure{point.Closed, point.Seen}}
