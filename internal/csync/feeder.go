@@ -58,7 +58,8 @@ func parseRole(args string) Role {
 // Order is a heartbeat if it is empty.
 type Order struct {
 	// Start tells the feeder to take over the sync log. It keeps that until the connection ends.
-	Start bool `json:"start,omitempty"`
+	Start   bool     `json:"start,omitempty"`
+	NonMail []string `json:"non_mail,omitempty"` // with Start; see mbox.Namespace
 
 	// A barrier has an ID, and gets one Report within its Limit.
 	ID     uint64        `json:"id,omitempty"`

@@ -34,6 +34,9 @@ func (f *feeder) addWaiter(o csync.Order) {
 		if e, err := queue.Parse(queue.Line(s, f.Namespace), f.Namespace); err == nil && o.UpTo == 0 {
 			f.queue.Add(e, time.Now())
 		}
+		if s.Change == mbox.ChangeCollections {
+			w.owners = append(w.owners, f.queue.OwnersOfNonMail()...)
+		}
 	}
 	if w.position == 0 {
 		w.position = f.queue.Position()

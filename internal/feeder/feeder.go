@@ -96,7 +96,7 @@ func Run(ctx context.Context, s Server, logger *slog.Logger) (started bool, _ er
 		case err != nil:
 			f.fail(fmt.Errorf("the relay: %w", err))
 		case order.Start && !started:
-			started = true
+			started, f.Namespace.NonMail = true, order.NonMail
 			f.running.Go(f.feed)
 		case order.ID != 0:
 			f.step(func() { f.addWaiter(order) })

@@ -10,6 +10,8 @@ const (
 	ChangeQuota ChangeKind = "quota"
 	// ChangeUser is a change of the subscriptions, scripts or seen state of an inbox's owner. The inbox may be on another backend.
 	ChangeUser ChangeKind = "user"
+	// ChangeCollections is a change that an inbox's owner has made in calendars, address books or files, which may be anyone's.
+	ChangeCollections ChangeKind = "collections"
 )
 
 // Stored says where a backend has put mail, or made another change, that is about to be acknowledged. A barrier waits for all

@@ -55,9 +55,13 @@ func (s *Server) awaitReplica(res *http.Response, to *route) (err error) {
 	}
 
 	// A request can change a shared collection, and scheduling changes the attendees' calendars (RFC 6638 section 3.2).
-	upload.Changes = []mbox.Stored{mbox.Anywhere}
-	if to.own {
-		upload.Changes[0].Mailbox = to.inbox
+	switch {
+	case to.own:
+		upload.Changes = []mbox.Stored{{Mailbox: to.inbox, Change: mbox.ChangeMailbox}}
+	case isJMAPCall(path):
+		upload.Changes = []mbox.Stored{mbox.Anywhere}
+	default:
+		upload.Changes = []mbox.Stored{{Mailbox: to.inbox, Change: mbox.ChangeCollections}}
 	}
 	if to.effect == stores {
 		upload.Trees = s.cfg.Namespace.NonMailRoots(to.inbox)

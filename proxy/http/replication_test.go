@@ -80,6 +80,14 @@ func TestOnlyOwnMessagesWaitForOneUser(t *testing.T) {
 	}
 }
 
+func TestDAVWaitsOnlyForCollections(t *testing.T) {
+	s, replica := newSyncSite(t, echo)
+	s.dial().ask(200, "DELETE /dav/a.ics", alice)
+	if got := replica.Last(); !slices.Equal(got, []mbox.Stored{{Mailbox: "user.alice", Change: mbox.ChangeCollections}}) {
+		t.Errorf("it waited for %v", got)
+	}
+}
+
 func TestFailedUploadDoesNotWait(t *testing.T) {
 	s, replica := newSyncSite(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusPreconditionFailed) })
 	replica.Set(logintest.Late)

@@ -71,7 +71,7 @@ func (f *feederConn) heartbeat(ctx context.Context) (alive bool) {
 func (c *session) feed(f *feederConn, replica *csync.Replica) {
 	defer replica.Close()
 	context.AfterFunc(c.ctx, func() { abort(replica.Socket) })
-	if err := f.control.Send(csync.Order{Start: true}); err != nil {
+	if err := f.control.Send(csync.Order{Start: true, NonMail: c.admin.Namespace().NonMail}); err != nil {
 		return
 	}
 	c.relaying.Store(true)

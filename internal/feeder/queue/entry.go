@@ -16,6 +16,7 @@ type Entry struct {
 	Renames  bool
 	Names    [2]string // its arguments, or the only one twice
 	Whole    bool      // it stands for all of a user's mailboxes
+	NonMail  bool      // it names a calendar, an address book or the like
 	Appended mbox.Name // the mailbox, if it has new mail
 	// Alone replaces Line in a retry, if that also names another owner's mailbox, which may be the cause of the failure.
 	Alone string
@@ -35,6 +36,7 @@ func Parse(line string, ns mbox.Namespace) (Entry, error) {
 	}
 
 	e, kind := Entry{Line: line, Names: [2]string{first, second}}, strings.ToUpper(kind)
+	e.NonMail = !ns.IsMail(mbox.Name(first)) || !ns.IsMail(mbox.Name(second))
 	switch strings.TrimPrefix(kind, "UN") {
 	case "USER", "META", "SIEVE", "SEEN", "SUB":
 		e.Owners = [2]mbox.UserID{mbox.UserID(first), mbox.UserID(first)}
@@ -59,7 +61,7 @@ func Parse(line string, ns mbox.Namespace) (Entry, error) {
 func Line(s mbox.Stored, ns mbox.Namespace) string {
 	kind, name := "MAILBOX", string(s.Mailbox)
 	switch {
-	case s.Delivered, s.Subtree, s.Mailbox.Validate() != nil:
+	case s.Delivered, s.Subtree, s.Change == mbox.ChangeCollections, s.Mailbox.Validate() != nil:
 		return ""
 	case s.Change == mbox.ChangeQuota:
 		kind = "QUOTA"

@@ -41,6 +41,16 @@ func (q *Queue) Appended(upTo uint64, limit int) (names []mbox.Name) {
 	return names
 }
 
+// OwnersOfNonMail returns those with an unconfirmed entry for a calendar, an address book or the like.
+func (q *Queue) OwnersOfNonMail() (owners []mbox.UserID) {
+	for id, o := range q.owners {
+		if slices.ContainsFunc(o.items, func(it *item) bool { return it.NonMail }) {
+			owners = append(owners, id)
+		}
+	}
+	return owners
+}
+
 // Stalled returns those of the owners whose batches have been running or failing since before a time, sorted. No owners means all.
 // It returns none if many are stalled, because the cause is then not theirs.
 func (q *Queue) Stalled(owners []mbox.UserID, before time.Time) (stalled []mbox.UserID) {

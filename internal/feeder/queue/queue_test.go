@@ -248,6 +248,17 @@ func TestCopyDoesNotSpreadAFailure(t *testing.T) {
 	}
 }
 
+func TestOwnersOfNonMail(t *testing.T) {
+	q := New(marker)
+	for _, line := range []string{"APPEND user.a", "MAILBOX user.b.#calendars.Inbox", "SUB c user.b.#calendars.Default", "USER d",
+		"RENAME user.e.#addressbooks.x DELETED.user.e.#addressbooks.x.1"} {
+		q.Add(entry(t, line), start)
+	}
+	if got := slices.Sorted(slices.Values(q.OwnersOfNonMail())); !slices.Equal(got, []mbox.UserID{"b", "c", "e"}) {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestFailingOwnerIsNamedAndSpacedOut(t *testing.T) {
 	q, now := New(marker), start.Add(settleTime)
 	q.Add(entry(t, "MAILBOX user.a"), start)
