@@ -207,8 +207,7 @@ func (s *site) checkTrace(n, replica *server, v *verdict, missing []*message) {
 }
 
 // failOverSynchronous fails a backend over, and checks the verdicts before and after that.
-func (s *site) failOverSynchronous(n *server, line pair) {
-	args := []string{"backend", "fail-over", n.Server, "--is-off"}
+func (s *site) failOverSynchronous(n *server, line pair, args []string) {
 	replica := s.server(line.Replica)
 	if replica == nil {
 		s.changeRoles(n, args...)

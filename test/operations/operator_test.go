@@ -339,27 +339,42 @@ func (s *site) abort(p *person) {
 func (s *site) stopAndFailOver(n *server) {
 	wasUp := n.up()
 	s.kill(n)
-	if _, refusal, _ := s.murderctl("backend", "fail-over", n.Server, "--is-off"); n.lostData && strings.Contains(refusal, "with empty directories") {
+	_, refusal, _ := s.murderctl("backend", "fail-over", n.Server, "--is-off")
+	if n.lostData && strings.Contains(refusal, "with empty directories") {
 		s.boot(n)
 		s.operate("backend", "reconcile", n.Server)
 		s.kill(n)
 	}
-	s.failOver(n)
+	if strings.Contains(refusal, "if you never reuse names") && wasUp && !s.hasReusedNames() { // no repair would bring it back
+		s.failOver(n, "--force")
+	} else {
+		s.failOver(n)
+	}
 	if failedOver, _ := s.role(n); wasUp && !failedOver {
 		s.boot(n)
 	}
 }
 
-func (s *site) failOver(n *server) {
+// hasReusedNames reports whether a user has the name of an earlier one who had mail.
+func (s *site) hasReusedNames() bool {
+	return slices.ContainsFunc(s.messages, func(m *message) bool {
+		return slices.ContainsFunc(append([]string{m.owner.name}, m.owner.former...), func(name string) bool {
+			return s.people[name] != nil && s.people[name] != m.owner
+		})
+	})
+}
+
+func (s *site) failOver(n *server, flags ...string) {
+	args := append([]string{"backend", "fail-over", n.Server, "--is-off"}, flags...)
 	if n.hung || s.keepsWaiting(n) && s.config.is("replication", "direct") { // --is-off must be true
 		s.kill(n)
 	}
 	if line := s.pairOf(n); line.synchronous() {
-		s.failOverSynchronous(n, line)
+		s.failOverSynchronous(n, line, args)
 		return
 	}
 	s.forgetObjects(n)
-	s.changeRoles(n, "backend", "fail-over", n.Server, "--is-off")
+	s.changeRoles(n, args...)
 }
 
 func (s *site) returnServer(n *server, flags ...string) {
