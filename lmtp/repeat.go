@@ -107,6 +107,18 @@ func (r *repeats) spend(account mbox.Name, took time.Duration, now time.Time) bo
 	return r.spent[account] < searchBudget
 }
 
+// folderLimit returns how many folders an account's next search may read.
+func (r *repeats) folderLimit(account mbox.Name, now time.Time) int {
+	canLogIn, hasTime := r.spend(failedLogins, 0, now), r.spend(account, 0, now)
+	switch {
+	case canLogIn && hasTime:
+		return maxSearchedFolders
+	case canLogIn && account != delayedMail:
+		return firstFolders
+	}
+	return 0
+}
+
 // defers reports whether a recipient should wait for a search that there has been no time for.
 func defers(account mbox.Name, result string, queued int64, now time.Time) bool {
 	return (result == "late" || result == "skipped") && account != delayedMail && now.Sub(time.Unix(queued, 0)).Abs() < deferralAge
@@ -127,10 +139,10 @@ func (t *transfer) settleRepeats(r *repeats, rcpts []*recipient) (settled bool) 
 			continue
 		}
 
-		result := "skipped"
-		if began.Before(deadline) && r.spend(account, 0, began) && r.spend(failedLogins, 0, began) {
+		result, limit := "skipped", r.folderLimit(account, began)
+		if limit > 0 && began.Before(deadline) {
 			ctx, cancel := context.WithTimeout(t.ctx, searchLimit)
-			result = t.search(ctx, r, rc)
+			result = t.search(ctx, r, rc, limit)
 			cancel()
 			r.spend(account, time.Since(began), time.Now())
 		}

@@ -22,13 +22,15 @@ import (
 )
 
 const (
-	maxSearchedFolders = 1000
-	maxComparedHeader  = 1 << 20
+	// A search that has no time for the first folders is late, because the backend is. Later ones may just be too many.
+	firstFolders, maxSearchedFolders = 20, 1000
+
+	maxComparedHeader = 1 << 20
 )
 
 // search looks for a recipient's copy of the message, and returns the result for the metric. The backend must have accepted the
 // recipient: without an inbox, the login could create an empty one (imapd.c, autocreate_inbox).
-func (t *transfer) search(ctx context.Context, r *repeats, rc *recipient) string {
+func (t *transfer) search(ctx context.Context, r *repeats, rc *recipient, limit int) string {
 	reader, folders := t.cfg.Resolver.foldersOf(rc, mbox.UserID(t.tx.poster), t.msg.ids.recipient)
 	began, dialer := time.Now(), imapclient.Dialer{Backends: t.cfg.IMAP}
 	c, err := dialer.Connect(ctx, t.c.server, string(reader), "")
@@ -42,9 +44,9 @@ func (t *transfer) search(ctx context.Context, r *repeats, rc *recipient) string
 		defer c.Logout()
 	}
 
-	found := false
-	for i := 0; i < len(folders) && err == nil && !found; i++ {
-		found, err = t.msg.isIn(ctx, c, folders[i])
+	found, searched := false, 0
+	for ; searched < min(len(folders), limit) && err == nil && !found; searched++ {
+		found, err = t.msg.isIn(ctx, c, folders[searched])
 	}
 	switch {
 	case found:
@@ -54,7 +56,7 @@ func (t *transfer) search(ctx context.Context, r *repeats, rc *recipient) string
 	}
 
 	t.log.Warn("cannot search for an earlier copy of the message", "mailbox", string(rc.route.Name), "backend", string(t.c.server), "err", err)
-	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
+	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) && searched <= firstFolders {
 		return "late"
 	}
 	return "failed"

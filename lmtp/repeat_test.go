@@ -104,9 +104,9 @@ func TestSearchesHaveABudget(t *testing.T) {
 		r.spend("user.huge", 2*slowSearch, now)
 		r.spend(delayedMail, slowSearch, now)
 	}
-	for account, want := range map[mbox.Name]bool{"user.small": true, "user.huge": false, delayedMail: false} {
-		if r.spend(account, 0, now) != want {
-			t.Errorf("%s has time left: %v", account, !want)
+	for account, want := range map[mbox.Name]int{"user.small": maxSearchedFolders, "user.huge": firstFolders, delayedMail: 0} {
+		if got := r.folderLimit(account, now); got != want {
+			t.Errorf("%s may search %d folders, want %d", account, got, want)
 		}
 	}
 	if !r.spend("user.huge", 0, now.Add(time.Minute)) {
