@@ -28,7 +28,9 @@ func TestUpgradeFromRelease(t *testing.T) {
 
 	mail := startTraffic(s.frontend, "127.0.0.1")
 	s.step("finalization", s.finalize)
+	s.step("the conversion to lanes", func() { s.backend.until("replicating in lanes", "journalctl -u murder-sync-watch") })
 	s.step("a switchover", s.switchOver)
+	s.replica.until("replicating in lanes", "journalctl -u murder-sync-watch")
 	mail.finish(s.backend, s.replica)
 	s.frontend.until("It works.", s.read, password)
 	s.c[0].until("", "murderctl cluster verify")

@@ -26,8 +26,7 @@ func TestDurableKills(t *testing.T) {
 	bin, each := programs(t), (kills+1)/2
 
 	for _, mode := range []string{"prefer", "require"} {
-		t.Run(mode, func(t *testing.T) {
-			t.Parallel()
+		t.Run(mode, func(t *testing.T) { // not in parallel, because the writers of one site take all CPU time
 			killUnderAllChanges(t, bin, mode, each, seed.From(seed.Take(t))).report(t)
 		})
 	}

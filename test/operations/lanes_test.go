@@ -49,7 +49,7 @@ func TestLanes(t *testing.T) {
 		run  func(laneSite)
 	}{
 		{"links", laneSite.keepsHardLinks}, {"refused", laneSite.holdsUpOnlyOneUser}, {"unwritable-log", laneSite.confirmsNothingUnlogged},
-		{"renames", laneSite.followsRenames}, {"kills", laneSite.survivesKills},
+		{"locked", laneSite.confirmsNothingPostponed}, {"renames", laneSite.followsRenames}, {"kills", laneSite.survivesKills},
 	} {
 		passed := t.Run(c.name, func(t *testing.T) {
 			s := laneSite{b, t, b.ours.backend, b.ours.replica}
@@ -207,6 +207,31 @@ func (s laneSite) confirmsNothingUnlogged() {
 	if id, accepted := s.send(s.ours.user(5)); accepted && len(s.onReplica(id)) == 0 {
 		s.t.Error(safety.Violation, "a delivery was acknowledged without its copy")
 	}
+}
+
+// sync_client reports success for a user whom it cannot lock (sync_support.c, sync_lock and do_mailboxes).
+func (s laneSite) confirmsNothingPostponed() {
+	user := s.ours.user(8)
+	if _, accepted := s.send(user); !accepted {
+		s.t.Fatal("the first delivery has failed")
+	}
+
+	var locks []string
+	must(filepath.WalkDir(s.backend.Dir()+"/run/lock", func(path string, _ fs.DirEntry, err error) error {
+		if strings.Contains(path, "*S*") && strings.HasSuffix(path, user+".lock") {
+			locks = append(locks, path)
+			setMode(path, 0)
+		}
+		return err
+	}))
+	if _, accepted := s.send(user); accepted {
+		s.t.Errorf("%s: a delivery was acknowledged although sync_client cannot open %q", safety.Violation, locks)
+	}
+
+	for _, path := range locks {
+		setMode(path, 0o600)
+	}
+	s.await("the user gets mail again", func() bool { _, accepted := s.send(user); return accepted })
 }
 
 // load runs clients while during does, and fails if a step has taken as long as a barrier may.

@@ -50,6 +50,8 @@ func BenchmarkSync(b *testing.B) {
 				{"STORE", busyClients, busyClients}, {"CREATE", busyClients, busyClients}, {"APPEND", busyClients, busyClients}} {
 				run(fmt.Sprint("busy-", l.verb, "-", l.users), l.users, func(b *testing.B) { s.compare(b, l) })
 			}
+			run("beside-upload", 41, func(b *testing.B) { s.compareBeside(b, s.uploadGigabyte) })
+			run("beside-corrupt", 41, func(b *testing.B) { s.compareBeside(b, s.corruptInbox) })
 		})
 	}
 }
