@@ -45,6 +45,9 @@ func TestDurableZoneLoss(t *testing.T) {
 	withSite(bin, config{"hosts": "agents", "replicas": "2"}, func(s *site) {
 		d := drill{site: s, book: s.openRunbook("data-centre.md"), ledger: newLedger(), users: s.prepareDrill()}
 		d.north, d.south = s.writersOf(d.ledger, "ann", "cat"), s.writersOf(d.ledger, "bob", "dan")
+		// The dead frontend leaves the verdict unknown, so a user who is just being created would stay missing for an operator.
+		createsUsers := func(w *writer) bool { return w.verb == "user" || w.verb == "murderctl" }
+		d.north, d.south = slices.DeleteFunc(d.north, createsUsers), slices.DeleteFunc(d.south, createsUsers)
 		s.protect("prefer", s.servers[:2]...)
 
 		d.loseNorth(t)

@@ -111,8 +111,8 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p pairjob.Par
 // sortRecords is for a replica that has some names, and has had the doubted ones.
 func sortRecords(v *fsm.View, backend mbox.Server, point replication.Point, has map[mbox.Name]bool, doubted []string) decide.Records {
 	records := decide.SortRecords(v, backend, has)
-	if _, presumed := syncrep.HasAllChanges(v, backend); presumed && !point.RolledBack { // the old server keeps their files
-		records.DropUnacknowledged(lineage.Read(v, point.Index), doubted)
+	if certain, presumed := syncrep.HasAllChanges(v, backend); presumed && !point.RolledBack {
+		records.DropUnacknowledged(lineage.Read(v, point.Index), doubted, certain)
 	}
 	return records
 }

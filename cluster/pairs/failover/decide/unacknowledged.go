@@ -13,8 +13,13 @@ import (
 
 // DropUnacknowledged drops the lacking mailboxes of a protected pair that were created after h.Since: no CREATE or message of theirs
 // has been acknowledged. It spares one that may be on the replica after all, under an earlier name or among doubted.
-func (s *Records) DropUnacknowledged(h lineage.History, doubted []string) {
-	inDoubt := map[mbox.Name]bool{}
+//
+// Unless that is certain, it drops only the folders of present users, which a return recovers. No mail bounces for their absence.
+func (s *Records) DropUnacknowledged(h lineage.History, doubted []string, certain bool) {
+	inDoubt, present := map[mbox.Name]bool{}, map[mbox.Name]bool{}
+	for _, e := range s.Present {
+		present[e.Name] = e.Name.IsInbox()
+	}
 	for _, name := range doubted {
 		inDoubt[fsm.MoveRoot(mbox.Name(name))] = true
 	}
@@ -22,7 +27,8 @@ func (s *Records) DropUnacknowledged(h lineage.History, doubted []string) {
 	s.Lacking = slices.DeleteFunc(s.Lacking, func(e mbox.Entry) bool {
 		l := h.Current[e.Name]
 		isNew := l != nil && h.Since > 0 && l.CreatedIndex > h.Since && l.EarlierName == ""
-		drop := isNew && !e.Missing && !e.Transfer && !inDoubt[fsm.MoveRoot(e.Name)]
+		root := fsm.MoveRoot(e.Name)
+		drop := isNew && !e.Missing && !e.Transfer && !inDoubt[root] && (certain || present[root])
 		if drop {
 			s.Dropped = append(s.Dropped, e)
 		}

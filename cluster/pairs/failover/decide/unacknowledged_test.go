@@ -7,6 +7,19 @@ import (
 	"murder/internal/mbox"
 )
 
+func TestOnlyFoldersAreDroppedInDoubt(t *testing.T) {
+	h := lineage.History{Since: 5, Current: map[mbox.Name]*lineage.Life{}}
+	records := Records{Present: []mbox.Entry{{Name: "user.kim"}, {Name: "team"}}}
+	for _, name := range []mbox.Name{"user.kim.new", "user.lee", "user.lee.Sent", "team.new"} {
+		h.Current[name], records.Lacking = &lineage.Life{CreatedIndex: 6}, append(records.Lacking, mbox.Entry{Name: name})
+	}
+
+	records.DropUnacknowledged(h, nil, false)
+	if len(records.Dropped) != 1 || records.Dropped[0].Name != "user.kim.new" || len(records.Lacking) != 3 {
+		t.Errorf("got %+v", records)
+	}
+}
+
 func TestOnlyNewMailboxesAreDropped(t *testing.T) {
 	const name = "user.kim.new"
 	for what, c := range map[string]struct {
@@ -29,7 +42,7 @@ func TestOnlyNewMailboxesAreDropped(t *testing.T) {
 	} {
 		c.record.Name = name
 		records := Records{Lacking: []mbox.Entry{c.record}}
-		records.DropUnacknowledged(lineage.History{Since: c.since, Current: map[mbox.Name]*lineage.Life{name: c.life}}, c.doubted)
+		records.DropUnacknowledged(lineage.History{Since: c.since, Current: map[mbox.Name]*lineage.Life{name: c.life}}, c.doubted, true)
 		if dropped := len(records.Dropped) == 1; dropped != c.want || len(records.Dropped)+len(records.Lacking) != 1 {
 			t.Errorf("%s: %+v", what, records)
 		}
