@@ -52,7 +52,7 @@ type session struct {
 	placed           *failure // the last that placeRefused has seen
 	merging          string   // see followMerge
 
-	subscriptions atomic.Pointer[savedSubscriptions] // for the latest removal of a user
+	subscriptions atomic.Pointer[savedSubscriptions] // during the removal of a user
 
 	admitted atomic.Bool // its login is confirmed
 	relaying atomic.Bool // it has a connection to the replica
@@ -124,6 +124,7 @@ func (c *session) relay(client *csync.Conn, replica *csync.Replica) {
 	_, _ = io.Copy(io.Discard, replica) // until its EOF or the deadline
 	abort(replica.Socket)
 	<-sent
+	c.restoreSubscriptions()
 	reason := context.Cause(c.ctx)
 	if label, ok := cutReasons[reason]; ok {
 		c.metrics.cuts.WithLabelValues(label).Inc()
@@ -238,7 +239,9 @@ func (c *session) receive(client io.Writer, replica *csync.Replica) error {
 		}
 		c.recordResult(accepted, refused)
 		c.suspectRefused(refused)
-		c.restoreSubscriptions(accepted)
+		if removesUser(accepted) || removesUser(refused) {
+			c.restoreSubscriptions()
+		}
 		c.lookup.received(buf[:n])
 
 		if uploads(refused) && c.dialogue.refused().isMalformed() {

@@ -33,7 +33,6 @@ func (c *session) saveSubscriptions(r csync.Request) {
 	_, _ = c.host.Barrier(c.ctx) // without a leader, the relay is about to stop
 	life := lineage.Read(c.host.State(), 0).Last[ns.Inbox(mbox.UserID(r.User))]
 	if life == nil || !life.Name.IsInbox() {
-		c.subscriptions.Store(nil)
 		return
 	}
 
@@ -46,10 +45,11 @@ func (c *session) saveSubscriptions(r csync.Request) {
 	c.subscriptions.Store(saved)
 }
 
-// restoreSubscriptions takes a command that the replica has accepted, before sync_client learns that.
-func (c *session) restoreSubscriptions(r csync.Request) {
-	saved := c.subscriptions.Load()
-	if saved == nil || !removesUser(r) {
+// restoreSubscriptions follows the removal of a user, before sync_client learns its result. It also follows a session, which may
+// have ended without that result.
+func (c *session) restoreSubscriptions() {
+	saved := c.subscriptions.Swap(nil)
+	if saved == nil {
 		return
 	}
 
