@@ -68,7 +68,7 @@ var (
 	replyNotSynced    = answer(451, "4.3.2 Mailbox directory not loaded yet, try again later")
 	replyLoop         = answer(451, "4.4.6 Mailbox is recorded on this frontend itself")
 	replyDisputed     = answer(451, "4.3.5 Namespace settings differ between nodes, try again later")
-	replyUnsearched   = answer(451, "4.3.0 Backend too busy to check for an earlier copy, try again later")
+	replyUnsearched   = answer(451, "4.3.0 Cannot check for an earlier copy by IMAP, try again later")
 	replyTooMany      = answer(452, "4.5.3 Too many recipients")
 
 	replyTooBig       = answer(552, "5.3.4 Message too big")
