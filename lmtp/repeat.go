@@ -22,6 +22,8 @@ const (
 	retryAge = 30 * time.Second
 	// searchLimit is for one recipient, and searchBudget for one transaction, and for one account in a minute.
 	searchLimit, searchBudget = 5 * time.Second, 15 * time.Second
+	// patientLimit is for a likely retry, which would otherwise be deferred for minutes.
+	patientLimit = 30 * time.Second
 	// A user's account pays only for searches that take longer than slowSearch.
 	slowSearch = 250 * time.Millisecond
 	maxMarks   = 4096
@@ -119,6 +121,13 @@ func (r *repeats) folderLimit(account mbox.Name, now time.Time) int {
 	return 0
 }
 
+func timeLimit(account mbox.Name) time.Duration {
+	if account == delayedMail {
+		return searchLimit
+	}
+	return patientLimit
+}
+
 // defers reports whether a recipient should wait for a search that there has been no time for.
 func defers(account mbox.Name, result string, queued int64, now time.Time) bool {
 	return (result == "late" || result == "skipped") && account != delayedMail && now.Sub(time.Unix(queued, 0)).Abs() < deferralAge
@@ -141,7 +150,7 @@ func (t *transfer) settleRepeats(r *repeats, rcpts []*recipient) (settled bool) 
 
 		result, limit := "skipped", r.folderLimit(account, began)
 		if limit > 0 && began.Before(deadline) {
-			ctx, cancel := context.WithTimeout(t.ctx, searchLimit)
+			ctx, cancel := context.WithTimeout(t.ctx, timeLimit(account))
 			result = t.search(ctx, r, rc, limit)
 			cancel()
 			r.spend(account, time.Since(began), time.Now())

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// A search that has no time for the first folders is late, because the backend is. Later ones may just be too many.
+	// The first folders get patientLimit, because only a slow backend delays those. Later ones may just be too many.
 	firstFolders, maxSearchedFolders = 20, 1000
 
 	maxComparedHeader = 1 << 20
@@ -34,7 +34,7 @@ func (t *transfer) search(ctx context.Context, r *repeats, rc *recipient, limit 
 	reader, folders := t.cfg.Resolver.foldersOf(rc, mbox.UserID(t.tx.poster), t.msg.ids.recipient)
 	began, dialer := time.Now(), imapclient.Dialer{Backends: t.cfg.IMAP}
 	c, err := dialer.Connect(ctx, t.c.server, string(reader), "")
-	for errors.Is(err, backend.ErrBreakerOpen) && ctx.Err() == nil { // LMTP works, so the backend has probably just restarted
+	for errors.Is(err, backend.ErrBreakerOpen) && ctx.Err() == nil && time.Since(began) < searchLimit { // LMTP works, so the backend has probably just restarted
 		time.Sleep(recheckAfter)
 		c, err = dialer.Connect(ctx, t.c.server, string(reader), "")
 	}
@@ -46,6 +46,9 @@ func (t *transfer) search(ctx context.Context, r *repeats, rc *recipient, limit 
 
 	found, searched := false, 0
 	for ; searched < min(len(folders), limit) && err == nil && !found; searched++ {
+		if searched >= firstFolders && time.Since(began) > searchLimit {
+			return "failed"
+		}
 		found, err = t.msg.isIn(ctx, c, folders[searched])
 	}
 	switch {
@@ -56,7 +59,7 @@ func (t *transfer) search(ctx context.Context, r *repeats, rc *recipient, limit 
 	}
 
 	t.log.Warn("cannot search for an earlier copy of the message", "mailbox", string(rc.route.Name), "backend", string(t.c.server), "err", err)
-	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) && searched <= firstFolders {
+	if time.Since(began) >= searchLimit && searched <= firstFolders {
 		return "late"
 	}
 	return "failed"
