@@ -22,6 +22,9 @@ func (s *site) fillHistory() {
 		return
 	}
 
+	isBehind := func(n *server) bool { return n.stalled || !n.up() }
+	s.reuseForgotten = s.reuseForgotten || s.hasReusedNames() && slices.ContainsFunc(s.servers, isBehind)
+
 	const sessions, names = 64, 17_000 // the history keeps 32,768 events
 	failures := make([]error, sessions)
 	var running sync.WaitGroup

@@ -345,7 +345,7 @@ func (s *site) stopAndFailOver(n *server) {
 		s.operate("backend", "reconcile", n.Server)
 		s.kill(n)
 	}
-	if strings.Contains(refusal, "if you never reuse names") && wasUp && !s.hasReusedNames() { // no repair would bring it back
+	if strings.Contains(refusal, "if you never reuse names") && (wasUp || n.lostData) && !s.reuseForgotten { // no repair would bring it back
 		s.failOver(n, "--force")
 	} else {
 		s.failOver(n)

@@ -35,6 +35,7 @@ type site struct {
 	objects        objects
 	savedMap       *savedMap
 	mapRestored    bool
+	reuseForgotten bool           // the history has lost the reuse of a name that a replica may have missed
 	setAside       []string       // see noteSetAside
 	earlierInboxes int            // how many the operator has renamed
 	advice         []advice       // of the last command, if it has failed
