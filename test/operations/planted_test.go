@@ -20,11 +20,12 @@ import (
 var plantedFaults = map[string][]string{
 	"early-acknowledgement":      waitsForReplica,
 	"unlogged-mail-is-confirmed": {"cluster/pairs/relay/verify.go:verify"},
-	"restored-backend-is-copied": {"cluster/pairs/relay/counter.go:checkCounter"},
+	"restored-backend-is-used":   {"cluster/pairs/relay/counter.go:checkCounter", "cluster/pairs/restored/guard.go:compare"},
 	"earlier-owner-on-replica":   {"cluster/pairs/failover/align.go:align"},
 	"replica-keeps-its-state":    {"internal/cyrussync/takeover.go:Prepare"},
 	"move-outruns-replica":       {"cluster/moves/move/replicas.go:awaitReplica"},
-	"move-from-restored-backend": {"cluster/moves/move/restored.go:checkSourceIsCurrent"},
+	"move-from-restored-backend": {
+		"cluster/moves/move/restored.go:checkSourceIsCurrent", "cluster/pairs/restored/restored.go:checkLoggedIn"},
 	"move-to-former-replica": {
 		"cluster/moves/move/replicas.go:checkLinks", "cluster/moves/move/replicas.go:logCleared=true"},
 	"undelete-for-next-owner": {
