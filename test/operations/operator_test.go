@@ -558,7 +558,7 @@ func (s *site) checkAndDiscard(n *server, inbox string) {
 	s.commandLimit = finalLimit // it waits for a replica and a probe
 	s.operate("mailbox", "delete-copy", inbox, "--at", n.Server, "--force")
 	s.commandLimit = limit
-	if len(s.advice) == 1 && s.advice[0].is("move", "abort") {
+	if len(s.advice) == 1 && (s.advice[0].is("move", "abort") || s.advice[0].is("mailbox", "remove-record")) {
 		s.operate(s.advice[0].args...)
 	}
 }

@@ -131,6 +131,9 @@ func (d *discarding) plan(ctx context.Context, root mbox.Name) (report DiscardRe
 			return report, nil, d.refuseMoving(name)
 		case d.busy(name):
 			return report, nil, outcome.Refuse("%s is being created or moved: wait, or see murderctl mailbox show %s", name, admin.ShellWord(string(name)))
+		case exists && e.Location.Server() == d.server && d.view.Pair(d.server).Replaced():
+			return report, nil, outcome.Refuse("%s has stayed on %s since its failover, and a return normally copies it. "+
+				"To give it up, first run: %s", name, d.server, admin.Suggest("mailbox remove-record", name))
 		case exists && e.Location.Server() == d.server:
 			return report, nil, outcome.Refuse("the map has %s at %s, so this is the mailbox itself and not a copy", name, d.server)
 		}
