@@ -12,7 +12,7 @@ import (
 const (
 	// maxAppended limits the report of a barrier during a backlog.
 	maxAppended = 256
-	// An owner is named as the cause of a late barrier after stalledAfter. After hopelessAfter, its barriers fail at once.
+	// An owner is named as the cause of a late barrier after stalledAfter. After hopelessAfter, its barriers can fail at once.
 	stalledAfter, hopelessAfter = 5 * time.Second, 10 * time.Second
 )
 
@@ -23,6 +23,7 @@ type waiter struct {
 	position  uint64
 	deadline  time.Time
 	delivered bool
+	mail      bool // some of it is new mail
 }
 
 // addWaiter also adds the entries that the caller's changes should have, because Cyrus only writes to syslog if it cannot log one
@@ -31,6 +32,7 @@ func (f *feeder) addWaiter(o csync.Order) {
 	w := waiter{id: o.ID, position: o.UpTo, deadline: time.Now().Add(o.Limit)}
 	for _, s := range o.Stored {
 		w.owners, w.delivered = append(w.owners, f.Namespace.SyncOwner(s.Mailbox)), w.delivered || s.Delivered
+		w.mail = w.mail || !s.IsChange()
 		if e, err := queue.Parse(queue.Line(s, f.Namespace), f.Namespace); err == nil && o.UpTo == 0 {
 			f.queue.Add(e, time.Now())
 		}
@@ -67,7 +69,7 @@ func (f *feeder) respond() {
 func (w waiter) result(q *queue.Queue, now time.Time, stalls bool) (r csync.Report, ready bool) {
 	r = csync.Report{ID: w.id, Position: w.position}
 	if q.Pending(w.owners, w.position) {
-		r.Late = now.After(w.deadline) || stalls && len(q.Stalled(w.owners, now.Add(-hopelessAfter))) > 0
+		r.Late = now.After(w.deadline) || stalls && w.hopeless(q, now)
 		if r.Late {
 			r.Stalled = q.Stalled(w.owners, now.Add(-stalledAfter))
 		}
@@ -81,4 +83,13 @@ func (w waiter) result(q *queue.Queue, now time.Time, stalls bool) (r csync.Repo
 		r.Appended, r.More = nil, true
 	}
 	return r, true
+}
+
+// hopeless lets a change that is not mail wait for a backlog, which slows down a user whose changes outrun a lane.
+func (w waiter) hopeless(q *queue.Queue, now time.Time) bool {
+	stalled := q.Stalled(w.owners, now.Add(-hopelessAfter))
+	if w.mail || len(w.owners) == 0 {
+		return len(stalled) > 0
+	}
+	return slices.ContainsFunc(stalled, q.Failing)
 }

@@ -203,14 +203,18 @@ func (w *pairWatch) keepRejoining(ctx context.Context) {
 		if rules := w.wantedRules(record); rules.Witness != record.Witness {
 			continue
 		}
-		if err := w.awaitShortBacklog(ctx, record); err != nil {
-			w.noteDelay(err)
+		// A few users' backlog is no reason to stay out: only they wait for it, and otherwise it could grow forever.
+		stall := w.awaitShortBacklog(ctx, record)
+		w.noteDelay(stall)
+		if stall != nil && !IsStalled(stall) {
 			continue
 		}
 
 		began := time.Now()
-		w.noteDelay(nil)
-		err := w.rejoin(ctx, record)
+		err := w.rejoin(ctx, record, stall)
+		if IsStalled(err) {
+			continue
+		}
 		if errors.Is(err, errLargeCopy) {
 			err = w.copyWhileOut(ctx)
 		}
@@ -240,19 +244,31 @@ func (w *pairWatch) awaitShortBacklog(ctx context.Context, record fsm.Protection
 	}
 
 	accepting := record.Status == fsm.ProtectionOut && w.mode(w.Backend) == fsm.SyncPrefer
-	if accepting && time.Since(began) > shortBacklog {
+	inLanes := w.host.State().ClusterVersion() >= fsm.Version8 // then each user waits only for their own backlog
+	if accepting && !inLanes && time.Since(began) > shortBacklog {
 		return errors.New("its replica is still catching up")
 	}
 	return nil
 }
 
-func (w *pairWatch) rejoin(ctx context.Context, record fsm.Protection) error {
+// rejoin first waits until a stall has ended. It returns the stall if the round ends before that.
+func (w *pairWatch) rejoin(ctx context.Context, record fsm.Protection, stall error) error {
 	var joined uint64
 	err := w.pair(w.Backend).rejoin(ctx, record, func(round uint64) error {
 		joined = round
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		go w.cancelWhenOvertaken(ctx, round, cancel)
+
+		for IsStalled(stall) {
+			if !sleep.For(ctx, retryEvery) {
+				return stall
+			}
+			if err := w.barrier(ctx); ctx.Err() == nil {
+				stall = err
+				w.noteDelay(stall)
+			}
+		}
 
 		err := w.inspector.Complete(ctx, w.barrier, w.beforeLargeCopy)
 		return cmp.Or(context.Cause(ctx), err)

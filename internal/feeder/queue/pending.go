@@ -51,6 +51,12 @@ func (q *Queue) OwnersOfNonMail() (owners []mbox.UserID) {
 	return owners
 }
 
+// Failing reports whether an owner's batches keep failing.
+func (q *Queue) Failing(id mbox.UserID) bool {
+	o := q.owners[id]
+	return o != nil && backoff(o.failures) > 0
+}
+
 // Stalled returns those of the owners whose batches have been running or failing since before a time, sorted. No owners means all.
 // It returns none if many are stalled, because the cause is then not theirs.
 func (q *Queue) Stalled(owners []mbox.UserID, before time.Time) (stalled []mbox.UserID) {
