@@ -179,6 +179,7 @@ func (a Admin) peers(server mbox.Server) (peers cyrussync.Peers) {
 	if p := self.Primary(); p != "" && !v.Fenced(p) && slices.Contains(named, p) && !slices.Contains(peers.Former, p) {
 		peers.Former = append(peers.Former, p)
 	}
+	peers.IsReplica = self.State == fsm.PairReplica
 	if failedOver > 0 {
 		peers.FailedOver = time.Unix(failedOver+1, 0) // not before the real time
 	}

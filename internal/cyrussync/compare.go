@@ -55,7 +55,7 @@ func (d Deletion) compare(ctx context.Context) (c Comparison, err error) {
 			c.Doubts = append(c.Doubts, fmt.Sprintf("%d of the %d messages in %s were found only at %s", n.unmatched, n.messages, f.Name, server(d.Copy)))
 		}
 	}
-	if slices.ContainsFunc(d.Folders, ofWipe) {
+	if d.mayHoldOldFiles() {
 		c.Doubts = append(c.Doubts, fmt.Sprintf("the empty folders at %s are from an interrupted cleanup, and deleting them deletes the old files of a move", server(d.Copy)))
 	}
 	if c.Doubts != nil || len(consulted) == 0 || d.peers(server(d.InUse)).Replica == server(d.Copy) {
@@ -65,6 +65,13 @@ func (d Deletion) compare(ctx context.Context) (c Comparison, err error) {
 		return Comparison{Doubts: []string{err.Error()}, onlyReplica: true}, nil
 	}
 	return c, err
+}
+
+// mayHoldOldFiles reports whether the folders may have the last copy of a moved user's files. A replica gets those of Wipe by
+// replication, without files. It has files only if it was the source itself, so it counts only if the server in use has lost mail.
+func (d Deletion) mayHoldOldFiles() bool {
+	intact := d.InUse != nil && d.peers(server(d.InUse)).FailedOver.IsZero()
+	return slices.ContainsFunc(d.Folders, ofWipe) && (!intact || !d.peers(server(d.Copy)).IsReplica)
 }
 
 // awaitReplica fails with ErrReplicaBehind unless a backend has no replica, or that soon has the folders up to their last UIDs.

@@ -76,7 +76,8 @@ type Site struct {
 
 // Peers describes the replication of one backend.
 type Peers struct {
-	Replica mbox.Server
+	Replica   mbox.Server
+	IsReplica bool
 	// Former are the backends in service to which it has replicated, and for which it may still have a log.
 	Former []mbox.Server
 	// FailedOver is when it was last replaced by its replica, replaced another backend, or was repaired after a restore.
