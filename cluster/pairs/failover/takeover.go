@@ -71,6 +71,11 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p pairjob.Par
 	if err := t.Continue(); err != nil {
 		return 0, 0, err
 	}
+	for _, w := range decide.UndoInterrupted(s.host.State(), p.Backend, has, pairjob.Session(s.host)) {
+		if _, err := s.host.Write(ctx, []mbox.Write{w}); err != nil {
+			return 0, 0, err
+		}
+	}
 
 	v := s.host.State()
 	point, err := replication.Verified(ctx, v, &s.admin, p.Backend, p.Replica)

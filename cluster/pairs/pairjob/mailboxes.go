@@ -49,12 +49,21 @@ func List(ctx context.Context, h *service.Host, login backends.Admin, server mbo
 }
 
 // RecordsAt returns the mailboxes that the map has on a backend, including those in transfer, in mbox.OrderDB.
-func RecordsAt(v *fsm.View, server mbox.Server) (list []mbox.Entry) {
+func RecordsAt(v *fsm.View, server mbox.Server) []mbox.Entry {
+	return entriesAt(v, server, func(e mbox.Entry) bool { return e.State == mbox.Active || e.Transfer })
+}
+
+// ReservationsAt returns the names for which a backend has begun to create a mailbox.
+func ReservationsAt(v *fsm.View, server mbox.Server) []mbox.Entry {
+	return entriesAt(v, server, func(e mbox.Entry) bool { return e.State == mbox.Reserved && !e.Transfer })
+}
+
+func entriesAt(v *fsm.View, server mbox.Server, wanted func(mbox.Entry) bool) (list []mbox.Entry) {
 	if n, _ := v.Count(server); n == 0 {
 		return nil
 	}
 	v.AscendAt(string(server), func(e mbox.Entry) bool {
-		if e.Location.Server() == server && (e.State == mbox.Active || e.Transfer) {
+		if e.Location.Server() == server && wanted(e) {
 			list = append(list, e)
 		}
 		return true
