@@ -50,6 +50,7 @@ func TestLanes(t *testing.T) {
 	}{
 		{"links", laneSite.keepsHardLinks}, {"refused", laneSite.holdsUpOnlyOneUser}, {"unwritable-log", laneSite.confirmsNothingUnlogged},
 		{"locked", laneSite.confirmsNothingPostponed}, {"renames", laneSite.followsRenames}, {"kills", laneSite.survivesKills},
+		{"backlog", laneSite.slowsDownAnImport},
 	} {
 		passed := t.Run(c.name, func(t *testing.T) {
 			s := laneSite{b, t, b.ours.backend, b.ours.replica}
@@ -364,5 +365,18 @@ func (s laneSite) survivesKills() {
 			s.await("mail is accepted again", func() bool { steps(); return accepted.Load() >= goal })
 			s.awaitLanes()
 		}
+	})
+}
+
+// Once the pair is out, nothing makes the import wait, and it outruns its lane.
+func (s laneSite) slowsDownAnImport() {
+	s.load(6, func(int) func() {
+		c := s.user(9)
+		return func() { runAll(c, fmt.Sprint("CREATE INBOX.i", benchSerial.Add(1))) }
+	}, func(steps func() int64) {
+		must(s.backend.StallReplication())
+		s.await("the import has a backlog", func() bool { return steps() >= 600 })
+		must(s.backend.ResumeReplication())
+		s.awaitProtected(&server{Name: s.backend.Name, Server: s.backend.Server})
 	})
 }

@@ -21,6 +21,8 @@ const (
 	guardEvery = time.Second
 	// shortBacklog is how quickly a barrier must pass before frontends wait for barriers again.
 	shortBacklog = 3 * time.Second
+	// stalledRound is the least time between two rounds during a stall. Each message for a stalled user ends a round.
+	stalledRound = 10 * time.Second
 	// A pair that falls out within steadyAfter of an attempt waits longer each time, up to maxBackoff.
 	steadyAfter, maxBackoff = time.Minute, 30 * time.Second
 	// unsteadyAfter is how many such rejoins in a row are a problem.
@@ -213,6 +215,7 @@ func (w *pairWatch) keepRejoining(ctx context.Context) {
 		began := time.Now()
 		err := w.rejoin(ctx, record, stall)
 		if IsStalled(err) {
+			pause = max(pause, stalledRound-time.Since(began))
 			continue
 		}
 		if errors.Is(err, errLargeCopy) {
