@@ -21,7 +21,7 @@ func startModeSite(t *testing.T, coordinators int, mode string, conf ...string) 
 	t.Helper()
 	requireBarriers(t)
 	s := modeSite{startRelaySite(t, harness.Options{Coordinators: coordinators, Frontends: 1},
-		cyrus.Options{NoPush: true, Users: []string{"kim"}, Conf: map[string][]string{"": conf}})}
+		cyrus.Options{NoPush: true, Users: []string{"kim", "lee", "max"}, Conf: map[string][]string{"": conf}})}
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")
 	s.ctl(t, "backend", "replica", "sync", s.be1.Server, mode)
 	s.wantProtected(t, "first")

@@ -75,7 +75,16 @@ func (s *site) killRepeatedly(mode string, kills int, rnd *rand.Rand) audit {
 		if losesDisk {
 			s.rejoin(victim)
 		}
+		s.forgetInterrupted(backends[dead])
 		s.awaitProtected(backends...)
+	}
+}
+
+// forgetInterrupted is the operator's step after a crash in the rename or deletion of a user. Cyrus commits that before it tells
+// the map (mboxlist.c, mboxlist_renamemailbox), so the old name is missing. The ledger shows if more than that is forgotten.
+func (s *site) forgetInterrupted(n *server) {
+	if _, _, ok := s.murderctl("backend", "reconcile", n.Server); !ok {
+		s.operate("backend", "forget", n.Server)
 	}
 }
 

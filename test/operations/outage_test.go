@@ -142,7 +142,14 @@ func (s *site) mustCreate(arguments ...string) {
 // mustFailOver repeats the command, which is refused during an election.
 func (s *site) mustFailOver(n *server) {
 	if !await(resumeLimit, func() bool { return s.operate("backend", "fail-over", n.Server, "--is-off", "--yes") }) {
-		fail(stopped, n.Name+" does not fail over")
+		var history string
+		for name, r := range s.records() {
+			if r.server == n.Server {
+				events, _, _ := s.murderctl("mailbox", "history", name)
+				history += "\n" + events
+			}
+		}
+		fail(stopped, fmt.Sprintf("%s does not fail over%.5000s", n.Name, history))
 	}
 }
 

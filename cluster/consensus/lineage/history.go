@@ -32,6 +32,8 @@ type History struct {
 	Changed map[mbox.Name]bool    // names that a mailbox has taken or left after since, also by a move
 	Lost    bool                  // the history as a whole does not reach back to since
 	Cut     map[mbox.Name]bool    // nor does that of these names
+	// Protected is set by the failover of a protected pair, which may give a Changed name to another folder of the same owner.
+	Protected bool
 }
 
 // readHistory follows the mailboxes through events, oldest first. Cyrus renames, and deletes with delete_mode: delayed, by a

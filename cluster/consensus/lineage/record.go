@@ -58,7 +58,7 @@ func (h History) ACLInDoubt(v *fsm.View, name mbox.Name) Answer {
 	}
 
 	switch record, _ := v.Get(name); {
-	case restored || reused:
+	case restored || reused || h.Protected && h.Changed[name]:
 		return Yes
 	case h.Incomplete(record) || h.Blind():
 		return Unknown

@@ -34,9 +34,8 @@ func (s *Service) compare(ctx context.Context, backend, replica mbox.Server) (a 
 		return decide.Aligned(names), point, nil
 	}
 	draft := decide.Align(v, backend, names, point.Index)
-	if certain, _ := syncrep.HasAllChanges(v, backend); certain && !point.RolledBack {
-		draft.TrustFolders()
-	}
+	certain, _ := syncrep.HasAllChanges(v, backend)
+	draft.Protected = certain && !point.RolledBack
 	a, err = s.confirm(ctx, replica, draft)
 	return a, point, err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -86,8 +87,15 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p pairjob.Par
 	if err := pairjob.Write(ctx, s.host, mbox.Remove, records.Dropped); err != nil {
 		return 0, 0, err
 	}
-	unusable, err := s.takeOver(ctx, v, p, point, records.Present)
+	adopted, err := s.readAdopted(ctx, p.Replica, records.Adopted)
 	if err != nil {
+		return 0, 0, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+	}
+	unusable, err := s.takeOver(ctx, v, p, point, slices.Concat(records.Present, adopted))
+	if err != nil {
+		return 0, 0, err
+	}
+	if unusable, err = s.adopt(ctx, p.Replica, adopted, unusable); err != nil {
 		return 0, 0, err
 	}
 
@@ -117,7 +125,11 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p pairjob.Par
 func sortRecords(v *fsm.View, backend mbox.Server, point replication.Point, has map[mbox.Name]bool, doubted []string) decide.Records {
 	records := decide.SortRecords(v, backend, has)
 	if certain, presumed := syncrep.HasAllChanges(v, backend); presumed && !point.RolledBack {
-		records.DropUnacknowledged(lineage.Read(v, point.Index), doubted, certain)
+		h := lineage.Read(v, point.Index)
+		records.DropUnacknowledged(h, doubted, certain)
+		if certain {
+			records.FollowReplica(v, h, backend, has)
+		}
 	}
 	return records
 }
@@ -148,6 +160,7 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p pairjob.Params, p
 	}
 
 	h := lineage.Read(v, point.Index)
+	h.Protected, _ = syncrep.HasAllChanges(v, p.Backend)
 	var mu sync.Mutex
 	job := ctx
 	group, ctx := errgroup.WithContext(ctx)
@@ -172,13 +185,13 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p pairjob.Params, p
 				unusable = append(unusable, bad...)
 				mu.Unlock()
 				if ready = append(ready, good...); len(ready) >= switchFolders || queue.awaited(ready) {
-					if err := pairjob.Repoint(ctx, s.host, p.Backend, p.Replica, ready); err != nil {
+					if err := s.repoint(ctx, v, p, ready); err != nil {
 						return err
 					}
 					ready = nil
 				}
 			}
-			return pairjob.Repoint(ctx, s.host, p.Backend, p.Replica, ready)
+			return s.repoint(ctx, v, p, ready)
 		})
 	}
 	err = group.Wait()
@@ -228,10 +241,32 @@ func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h lineage.Histo
 			s.host.Log.Warn("a mailbox cannot switch to the replica", "replica", c.Conn().Server, "mailbox", e.Name, "err", why)
 			bad = append(bad, e)
 		} else {
+			e.ACL = acls[e.Name]
 			good = append(good, e)
 		}
 	}
 	return good, bad, s.releaseUnread(ctx, good)
+}
+
+// repoint switches prepared records. Then it records the ACLs that limitACLs has reduced since the view v, because frontends serve
+// LIST and GETACL from the map. A record at a fenced server cannot be changed.
+func (s *Service) repoint(ctx context.Context, v *fsm.View, p pairjob.Params, prepared []mbox.Entry) error {
+	if err := pairjob.Repoint(ctx, s.host, p.Backend, p.Replica, prepared); err != nil {
+		return err
+	}
+
+	for _, e := range prepared {
+		old, _ := v.Get(e.Name)
+		now, _ := s.host.State().Get(e.Name)
+		if old.ACL == "" || old.ACL == e.ACL || now.ACL != old.ACL || now.State != mbox.Active {
+			continue
+		}
+		w := mbox.Write{Kind: mbox.Activate, Name: e.Name, Location: now.Location, ACL: e.ACL, IfIndex: now.Index, By: pairjob.Session(s.host, p.Replica)}
+		if _, err := s.host.Write(ctx, []mbox.Write{w}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // currentACLs returns the ACLs that a server's copies of some records must get.

@@ -122,6 +122,8 @@ type Records struct {
 	Present, Lacking []mbox.Entry
 	// Dropped are records that would only do harm: those of probes, and of lacking mailboxes that are deleted or created on first use.
 	Dropped []mbox.Entry
+	// Adopted are folders that only the replica has, and that get a record.
+	Adopted []mbox.Name
 }
 
 // SortRecords sorts a server's records by the names that its replica has.

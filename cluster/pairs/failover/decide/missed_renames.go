@@ -41,20 +41,22 @@ type Draft struct {
 	names   []mbox.Name
 	created map[mbox.Name]int64 // see judge
 	reused  map[mbox.Name]reuse
-	trusted map[mbox.Name]mbox.ACL // see TrustFolders
+	history lineage.History
+	// Protected is set if the server has every acknowledged change.
+	Protected bool
 }
 
 // Align judges the names of a server that has a backend's changes up to a log index. That can be the backend itself, after a restore.
 func Align(v *fsm.View, backend mbox.Server, names []mbox.Name, since uint64) Draft {
-	d, h := Draft{Alignment: Aligned(names), v: v, backend: backend, names: names}, lineage.Read(v, since)
-	d.created = d.judge(v, h, backend, names)
-	d.reused = d.reuses(v, h)
+	d := Draft{Alignment: Aligned(names), v: v, backend: backend, names: names, history: lineage.Read(v, since)}
+	d.created = d.judge(v, d.history, backend, names)
+	d.reused = d.reuses(v, d.history)
 	return d
 }
 
 // ToRead returns the mailboxes whose states Confirm needs.
 func (d Draft) ToRead() []mbox.Name {
-	names := slices.AppendSeq(slices.Collect(maps.Keys(d.created)), maps.Keys(d.trusted))
+	names := slices.Collect(maps.Keys(d.created))
 	for name, r := range d.reused {
 		names = append(append(names, name), r.earlier...)
 	}
@@ -78,9 +80,6 @@ func (d Draft) Confirm(states []cyrusadmin.Folder) Alignment {
 		if r, doubted := d.reused[name]; doubted && r.proves(name, folders) {
 			delete(d.Aside, name)
 		}
-		if acl, trusted := d.trusted[name]; trusted && acl == f.ACL {
-			delete(d.Aside, name)
-		}
 		// The replica may have an older namesake of a new mailbox, such as the leftover of a move. Cyrus: mailbox.c, mailbox_create,
 		// takes the time for the UIDVALIDITY of a name that is new on the server.
 		if at, isNew := d.created[name]; isNew && int64(f.UIDValidity) < at-clockSlack {
@@ -90,6 +89,9 @@ func (d Draft) Confirm(states []cyrusadmin.Folder) Alignment {
 			delete(d.Renames, name)
 			d.Aside[name] = time.Time{}
 		}
+	}
+	if d.Protected {
+		d.trustFolders()
 	}
 	d.settle(d.v, d.names)
 	return d.Alignment
