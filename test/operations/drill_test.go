@@ -100,9 +100,8 @@ func (d drill) returnNorth() {
 	const rejoin, switchBack = "When the zone is back", "Move the users back"
 	const protected = "  protected (prefer)" // a whole column, unlike in "not protected"
 
-	// One lane cannot follow so many new folders of one user, and that user's mail ends each round in which they would wait.
-	mailOnly := d.startTraffic("f2", slices.DeleteFunc(slices.Clone(d.south), func(w *writer) bool { return objectKinds[w.verb] != nil }))
-	defer mailOnly.abort()
+	meanwhile := d.startTraffic("f2", d.south)
+	defer meanwhile.abort()
 	d.repairHosts()
 	for _, n := range d.serversAmong(zones["north"]) {
 		d.boot(n)
@@ -113,7 +112,7 @@ func (d drill) returnNorth() {
 	d.book.await(rejoin, protected, 2)
 	d.book.run(rejoin) // f1 was lost too, and could not confirm that the pairs were protected
 
-	mailOnly.finish()
+	meanwhile.finish()
 	atNorth, atSouth := d.startTraffic("f1", d.north), d.startTraffic("f2", d.south)
 	defer atNorth.abort()
 	defer atSouth.abort()

@@ -102,6 +102,7 @@ func (s *Service) acknowledge(ctx context.Context, server mbox.Server, stored []
 	case isolated:
 		oneCopy, err = p.askWitness(ctx, local.Witness, state.cause)
 	default:
+		s.throttle(ctx, local, stored)
 		p.raft = func(ctx context.Context, c fsm.ChangeProtection) (fsm.Protection, error) {
 			record, err := s.inRaft(ctx, c)
 			isolated = err != nil

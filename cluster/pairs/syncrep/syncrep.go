@@ -66,7 +66,8 @@ type Service struct {
 	mu          sync.Mutex
 	suspended   map[mbox.Server]error // see suspend.go
 	isolated    map[mbox.Server]isolation
-	reporting   map[mbox.Server]bool // report is being repeated
+	reporting   map[mbox.Server]bool      // report is being repeated
+	stalled     map[mbox.Server]time.Time // see throttle.go
 	notes       notes
 	notesLost   bool
 	unreachable []string // witnesses
@@ -75,7 +76,7 @@ type Service struct {
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.metrics, s.started = h, cfg, newMetrics(s.notWaiting), time.Now()
-	s.suspended = map[mbox.Server]error{}
+	s.suspended, s.stalled = map[mbox.Server]error{}, map[mbox.Server]time.Time{}
 	s.isolated, s.reporting = map[mbox.Server]isolation{}, map[mbox.Server]bool{}
 	s.loadNotes()
 
@@ -214,6 +215,7 @@ func (s *Service) await(ctx context.Context, server mbox.Server, stored []mbox.S
 			s.metrics.wait.Observe(time.Since(began).Seconds())
 			return nil, nil
 		}
+		s.noteStall(server, cause)
 		if ctx.Err() == nil && !errors.Is(cause, relay.ErrLacking) && !s.responds(ctx, server) {
 			err = errDown
 		}
