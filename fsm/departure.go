@@ -83,7 +83,7 @@ func (v *View) DeletedElsewhere(n mbox.Name, server mbox.Server) bool {
 		return false
 	}
 	deleted := func(name mbox.Name) bool {
-		if _, exists := v.Get(name); exists || !v.Leftover(name, server) {
+		if _, exists := v.Get(name); exists || !v.Leftover(name, server) && !v.missedDeletion(name, server) {
 			return false
 		}
 		if t, ok := v.Tombstone(name); ok { // a record that was removed because the mailbox was lost may get its last copy
