@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -165,18 +164,34 @@ func (r *repair) decideResolve() error {
 	return nil
 }
 
-// refuseDoubtfulCopy refuses a copy that could show mail to the wrong person. It names all doubts at once, because
+// refuseDoubtfulCopy refuses a copy that could show mail to the wrong person, or overwrite some. It names all doubts at once, because
 // --force overrides them all.
 func (r *repair) refuseDoubtfulCopy(server mbox.Server) error {
 	if r.req.Force {
 		return nil
 	}
 
-	owner, rights := r.refuseEarlierOwner(server), r.refuseRevokedRights(server)
-	if owner != nil && rights != nil {
-		return outcome.Refuse("%v. Also, %v", owner, rights)
+	var doubts []string
+	for _, err := range []error{r.refuseEarlierOwner(server), r.refuseRevokedRights(server), r.refuseOverwrite(server)} {
+		if err != nil {
+			doubts = append(doubts, err.Error())
+		}
 	}
-	return cmp.Or(owner, rights)
+	if len(doubts) == 0 {
+		return nil
+	}
+	return outcome.Refuse("%s", strings.Join(doubts, ". Also, "))
+}
+
+// refuseOverwrite protects the files that a move has left on the server's replica, if the move's target has lost the mailbox.
+// An older copy uses their UIDs again, and Cyrus names a file after its UID (mailbox.c, mailbox_spool_fname).
+func (r *repair) refuseOverwrite(server mbox.Server) error {
+	replica := r.view.Pair(server).Replica()
+	if !r.cur.Missing || replica == "" || !r.view.Leftover(r.name, replica) {
+		return nil
+	}
+	return outcome.Refuse("%s has moved away from %s, whose old files may have newer mail that replication would overwrite: "+
+		"copy them elsewhere (docs/guides/moving.md#old-files), and then add --force", r.name, replica)
 }
 
 func (r *repair) refuseEarlierOwner(server mbox.Server) error {

@@ -110,15 +110,30 @@ func (s *site) followOne(a advice) {
 		if holder != nil && s.allUp() {
 			args := slices.Clone(a.args)
 			args[slices.Index(args, "SERVER")] = holder.Server
-			if _, messages, _ := s.operateWithOutput(args...); strings.Contains(messages, "may be an earlier owner's") {
+			_, messages, _ := s.operateWithOutput(args...)
+			overwrites := strings.Contains(messages, "replication would overwrite")
+			if overwrites {
+				s.saveOldFiles(holder, inboxName.FindString(args[2]))
+			}
+			if strings.Contains(messages, "may be an earlier owner's") {
 				s.checkOwner(holder, args)
-			} else if strings.Contains(messages, "may have been revoked") {
+			} else if overwrites || strings.Contains(messages, "may have been revoked") {
 				s.acceptRights(messages)
 				s.operate(append(args, "--force")...)
 			}
 		}
 	default:
 		s.operate(a.args...)
+	}
+}
+
+// saveOldFiles stands for the operator's copy of the files on a server's replica, which no user could see.
+func (s *site) saveOldFiles(n *server, inbox string) {
+	_, replica := s.role(n)
+	for _, m := range s.onlyOn(replica) {
+		if m.promise == stored && s.internalName(m.owner.name) == inbox {
+			m.promise = none
+		}
 	}
 }
 
@@ -186,7 +201,7 @@ func (s *site) bestHolder(mailbox string) (best *server) {
 	most, records := -1, s.records()
 	home := records[mailbox].server
 	for _, name := range ownerNames {
-		if root := s.internalName(name); strings.HasPrefix(mailbox, root+".") {
+		if root := s.internalName(name); name != sharedRoot && strings.HasPrefix(mailbox, root+".") {
 			home = records[root].server
 		}
 	}

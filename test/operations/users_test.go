@@ -436,9 +436,10 @@ func (s *site) holds(n *server, mailbox string) (count int) {
 	if !found {
 		return -1
 	}
-	disk := n.onDisk()
+	disk, records := n.onDisk(), s.records()
 	for _, m := range s.messages {
-		if root := s.internalName(m.owner.name); m.promise == visible && disk[m.id] && (mailbox == root || strings.HasPrefix(mailbox, root+".")) {
+		unit := s.unitOf(records, m) // each shared folder can be on a server of its own
+		if m.promise == visible && disk[m.id] && (mailbox == unit || m.owner.name != sharedRoot && strings.HasPrefix(mailbox, unit+".")) {
 			count++
 		}
 	}
