@@ -99,14 +99,18 @@ func readText(r io.Reader) (string, error) {
 }
 
 var (
-	separatorLine = regexp.MustCompile(`^"?(?i:sep)=([,;\t|])"?[,;\t ]*\n`) // Excel's
-	notSeparating = regexp.MustCompile(`(?m)^#.*|"[^"]*"`)
+	separatorLine = regexp.MustCompile(`^"?(?i:sep)=([,;\t|])"?[,;\t ]*\n`)  // Excel's
+	notSeparating = regexp.MustCompile(`(?m)^#.*|(?:([,;|])[ \t]+)?"[^"]*"`) // comments, and quoted cells with their padding
 )
 
 // separator returns the one that most lines have. A comma loses a tie, because it is also a decimal point.
 func separator(text string) rune {
-	text = notSeparating.ReplaceAllString(text, "")
+	text = notSeparating.ReplaceAllString(text, `${1}"`) // a quotation mark stays, or the tabs between quoted cells would be trimmed
 	best, most := ',', 0
+	if strings.Contains(text, "\"\t") { // also if all further cells are empty
+		best = '\t'
+	}
+
 	for _, candidate := range "\t;|," {
 		lines := 0
 		for line := range strings.Lines(text) {

@@ -22,6 +22,10 @@ func TestRead(t *testing.T) {
 		"mail,1G":                                                   "[{1 mail 1G }]",
 		"# B\xfcro\nLogin;Stra\xdfe\njane;K\xf6ln":                  "[{3 jane  }]",
 
+		"\"uid\"\t\"quota\"\n\"carla\"\t\"500M\"": "[{2 carla 500M }]",
+		"\"carla\"\t\n\"bob\"\t\n":                "[{1 carla  } {2 bob  }]",
+		"\"carla\",\t\"1G\"\n":                    "[{1 carla 1G }]",
+
 		"user,quota\njane,1,5G\n,2G":   "line 2: it has 3 columns, but the header has 2\nline 3: the name is empty",
 		"Benutzer;Quota\njane;1G":      "line 1: the header has no column of names",
 		"email\njane/Sent":             `line 2: "jane/Sent" is not a user`,
