@@ -65,11 +65,17 @@ func (c *Console) trace(w http.ResponseWriter, r *http.Request) {
 	c.render(w, http.StatusOK, "trace", p)
 }
 
-// tracePeriod reads days or times in the zone that the pages use. Either can be empty. The last day is included.
+// tracePeriod reads days or times in the zone that the pages use. Either can be empty. The last day, minute or second
+// is included.
 func tracePeriod(first, last string) (since, until time.Time, err error) {
 	since, sinceOK := traceTime(first)
 	until, untilOK := traceTime(last)
-	if len(last) == len(time.DateOnly) {
+	switch colons := strings.Count(last, ":"); {
+	case colons == 2:
+		until = until.Add(time.Second - time.Nanosecond)
+	case colons == 1:
+		until = until.Add(time.Minute - time.Nanosecond)
+	case last != "":
 		until = until.AddDate(0, 0, 1).Add(-time.Nanosecond)
 	}
 

@@ -37,3 +37,10 @@ func TestTracePageOffersNoAutomaticRefresh(t *testing.T) {
 		t.Errorf("got %s", text)
 	}
 }
+
+func TestTracePeriodIncludesItsLastMinute(t *testing.T) {
+	since, until, err := tracePeriod("2026-03-01 14:30", "2026-03-01 14:30")
+	if err != nil || until.Sub(since) != time.Minute-time.Nanosecond {
+		t.Errorf("got %v to %v, %v", since, until, err)
+	}
+}

@@ -26,7 +26,7 @@ func TestAnyTimeOrAgeIsReadExactly(t *testing.T) {
 			fmt.Sprint(date, " ", at.Hour(), at.Format(":04")): at.Truncate(time.Minute),
 			date: time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, zone),
 		} {
-			if got, err := parseTimeOrAge(text, now); err != nil || !got.Equal(want) {
+			if got, _, err := parseTimeOrAge(text, now); err != nil || !got.Equal(want) {
 				t.Fatalf("%q: got %v, %v; want %v", text, got, err, want)
 			}
 		}

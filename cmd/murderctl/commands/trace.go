@@ -48,7 +48,7 @@ func newTrace(c *ctl) *cobra.Command {
 	flags.StringVar(&q.To, "to", "", "only this recipient: an `address`, a user name, or @DOMAIN")
 	flags.StringVar(&q.Unprotected, "unprotected", "", "all mail that this `backend` has acknowledged with one copy since its pair was last protected")
 	flags.Var(timeFlag{&q.Since}, "since", "only from this `time` on: 2h, 2026-03-01 or \"2026-03-01 14:30\"")
-	flags.Var(timeFlag{&q.Until}, "until", "only up to this `time`")
+	flags.Var(untilFlag{timeFlag{&q.Until}}, "until", "only up to the end of this `time`, such as a day or a minute")
 	flags.IntVar(&q.Limit, "limit", 20, "`number` of records, at most 250")
 	flags.BoolVar(&locate, "locate", false, "also search the recipient's folders for the message")
 

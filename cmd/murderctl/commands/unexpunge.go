@@ -28,7 +28,7 @@ func newMailboxUnexpunge(c *ctl) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.Var(timeFlag{&req.Since}, "since", "deleted from this `time` on: 2h, 7d or \"2026-03-01 14:30\" (default 24h)")
-	flags.Var(timeFlag{&req.Until}, "until", "deleted up to this `time`")
+	flags.Var(untilFlag{timeFlag{&req.Until}}, "until", "deleted up to the end of this `time`, such as a day or a minute")
 	flags.BoolVar(&req.Only, "only", false, "only this folder, or a user's inbox, without the folders below it")
 	flags.BoolVar(&req.Shared, "shared", false, sharedHelp)
 	yes := yesFlag(cmd)
