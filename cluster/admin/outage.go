@@ -195,34 +195,6 @@ func (b Backend) explain(h *BackendHealth) {
 	h.Steps = append(h.Steps, Run(Suggest(check, b.Server)))
 }
 
-// repairStep is empty if only a check can tell what is wrong.
-func (b Backend) repairStep(h *BackendHealth) Step {
-	var hints []string
-	for _, s := range h.Services {
-		if hint := s.Failure.Hint; hint != "" && !slices.Contains(hints, hint) {
-			hints = append(hints, hint)
-		}
-	}
-
-	switch worst, failure := h.Worst, h.Worst.Failure; {
-	case failure.Verdict == VerdictSlow:
-		return Do(slowAdvice).On(b.Server)
-	case !worst.Out() && failure.State != BackendDown: // changing the backend would lock the other frontends out
-		return Do("other frontends can use it: compare their [backends] settings and password with those of " + Few(worst.Failing))
-	case len(hints) > 0:
-		return Do(strings.Join(hints, "; also "))
-	case failure.State == BackendRefused:
-		return Do("check the password, and proxyservers and lmtp_admins in its imapd.conf")
-	case failure.State != BackendDown:
-		return Step{}
-	case h.Cause == "not responding" && b.failsAlone(failure):
-		return Do("check whether " + worst.Name + " has reached its maxchild in the backend's cyrus.conf, and the network to the backend")
-	case !worst.Out():
-		return Do("check the network between the backend and those frontends")
-	}
-	return Do("check that Cyrus is running").On(b.Server).Run("systemctl status cyrus-imapd")
-}
-
 // Finding returns the one finding about a backend's outage, if it has one.
 func (b Backend) Finding() (f Finding, ok bool) {
 	h := b.Health()

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"murder/internal/backend"
@@ -91,6 +92,7 @@ func (t Target) table() string {
 func (t Target) unreachable(a *attempt, address string, port int) Result {
 	check := a.service.String()
 	r := result(check, Problem, "%s: %v", address, a.err)
+	errno, _ := errors.AsType[syscall.Errno](a.err)
 	switch {
 	case openfiles.Exhausted(a.err): // not the backend's fault
 		return r
@@ -106,12 +108,20 @@ func (t Target) unreachable(a *attempt, address string, port int) Result {
 	case a.stage == greeting:
 		r.Detail += "; see Cyrus's log"
 		return r
+	case a.timedOut, errno != 0 && errno != syscall.ECONNREFUSED: // a host refuses a port that has no service
+		r.Detail += "; check that the host is up, and the route and the firewalls on the way to it"
+		return r
+	case slices.Contains(t.Worked, a.service):
+		// Cyrus: master.c, reap_child, closes the port of a service that keeps failing, until SIGHUP.
+		r = r.fix(Shell, "on the backend, to see why the service has stopped; correct that, and reload or start Cyrus",
+			"journalctl -u cyrus-imapd -n 100")
 	}
+
 	command := programs[a.service]
 	if t.Settings.TLS == backend.Implicit {
 		command += " -s"
 	}
-	return r.fix(CyrusConf, "in SERVICES, only if Cyrus has finished starting and no firewall blocks the port",
+	return r.fix(CyrusConf, "in SERVICES; if it has this service, see Cyrus's log, and check the firewall",
 		fmt.Sprintf("%s cmd=%q listen=\"%d\"", check, command, port))
 }
 

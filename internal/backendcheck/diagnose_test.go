@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"murder/internal/backend"
@@ -36,6 +37,26 @@ func TestTimeoutOfAWorkingServiceNamesNoSetting(t *testing.T) {
 		r := Target{}.diagnose(t.Context(), a, imapFacts{greeted: greeted})
 		if strings.Contains(r.Advice(), `tls = "implicit"`) == greeted {
 			t.Errorf("IMAP greets: %v: %+v", greeted, r)
+		}
+	}
+}
+
+func TestFirstFixForAServiceThatCannotBeReached(t *testing.T) {
+	worked := Target{Worked: []backend.Service{backend.LMTP}}
+	for _, c := range []struct {
+		target Target
+		err    error
+		want   string // the file of the first fix
+	}{
+		{worked, syscall.ECONNREFUSED, Shell},
+		{Target{}, syscall.ECONNREFUSED, CyrusConf},
+		{worked, syscall.EHOSTUNREACH, ""},
+		{Target{}, os.ErrDeadlineExceeded, ""},
+	} {
+		a := &attempt{service: backend.LMTP, stage: connecting, err: c.err, timedOut: os.IsTimeout(c.err)}
+		r := c.target.diagnose(t.Context(), a, imapFacts{})
+		if first := append(r.Fixes, Fix{})[0]; first.File != c.want {
+			t.Errorf("%v, worked: %v: %+v", c.err, c.target.Worked, r)
 		}
 	}
 }

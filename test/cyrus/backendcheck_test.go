@@ -198,7 +198,7 @@ func TestBackendCheck(t *testing.T) {
 			_, _ = be.Drift() // a MUPDATE login, which some cases refuse
 			b := m.checkBackend(t, node)
 			at := slices.IndexFunc(b.Results, func(r backendcheck.Result) bool {
-				return r.Status == backendcheck.Problem && len(r.Fixes) > 0 && slices.Contains(r.Fixes[0].Lines, c.want)
+				return r.Status == backendcheck.Problem && len(r.Fixes) > 0 && slices.Contains(cure(r).Lines, c.want)
 			})
 			if at < 0 {
 				t.Fatalf("no problem with the line %q: %+v", c.want, b.Results)
@@ -211,7 +211,7 @@ func TestBackendCheck(t *testing.T) {
 				t.Errorf("listed as up: %v\n%s", err, list)
 			}
 
-			apply(t, b.Results[at].Fixes[0])
+			apply(t, cure(b.Results[at]))
 			restartBackend(t, be)
 			inStep(t, be)
 			eventually(t, func() error { // a reload takes a moment
@@ -250,4 +250,12 @@ func TestUnusableBackendIsReported(t *testing.T) {
 	if list, err := cluster.Murderctl(t.Context(), "c1", "backend", "list"); err != nil || !strings.Contains(string(list), "imap misconfigured") {
 		t.Errorf("backend list: %v\n%s", err, list)
 	}
+}
+
+// cure returns the first fix that does more than show Cyrus's log.
+func cure(r backendcheck.Result) backendcheck.Fix {
+	if strings.HasPrefix(r.Fixes[0].Text(), "journalctl") {
+		return r.Fixes[1]
+	}
+	return r.Fixes[0]
 }
