@@ -33,7 +33,7 @@ murder_sync: default
 murder_failover_after: default
 # The MTA that relays Sieve's redirects and replies, as host[:port]. Empty: each Cyrus server's sendmail.
 murder_smtp_host: ""
-# Your own options for imapd.conf. Removing one here does not remove it there. Example: {maxmessagesize: "50000000"}
+# Your own options for imapd.conf. To remove one there, leave its value empty here. Example: {maxmessagesize: "50000000"}
 murder_imapd_options: {}
 
 # The domains that the MTAs accept mail for, and more settings for their main.cf.

@@ -7,13 +7,9 @@
   when: murder_can_query
   block:
     - name: Set your own options in imapd.conf
-      ansible.builtin.lineinfile:
-        path: /etc/imapd.conf
-        regexp: '(?i)^\s*{{ item | regex_escape }}:'
-        line: "{{ item }}: {{ murder_imapd_options[item] | int if murder_imapd_options[item] is boolean else murder_imapd_options[item] }}"
-      loop: "{{ murder_imapd_options | list }}"
-      no_log: true # they can be passwords
-      diff: false
+      ansible.builtin.import_tasks: settings.yml
+      vars: {murder_file: /etc/imapd.conf, murder_values: "{{ murder_imapd_text }}"}
+      when: murder_imapd_text | length > 0
 
     - name: Find out whether the server has joined
       murder.cluster.murderctl: {argv: [backend, join, --check], query: true}
@@ -50,7 +46,7 @@
       throttle: 1 # it can restart Cyrus
 
     - name: Set the zone
-      murder.cluster.murderctl: {argv: [backend, set, "{{ inventory_hostname }}", "--zone={{ murder_zone }}"]}
+      murder.cluster.murderctl: {argv: [backend, set, "{{ inventory_hostname }}", "--zone={{ murder_text.murder_zone }}"]}
       delegate_to: "{{ murder_admin_host }}"
 
     # This refuses until the backend has connected to its new replica.

@@ -1,3 +1,8 @@
+- name: Check the types of the values
+  ansible.builtin.assert:
+    that: "[murder_text, murder_imapd_text, murder_secret_text, murder_postfix_text] | length > 0" # to_text refuses the others
+    quiet: true
+
 - name: Check the inventory
   ansible.builtin.assert:
     that: murder_mistakes | length == 0
@@ -18,10 +23,10 @@
       A backend can have one replica, and a replica none.: "{{ murder_replicas | length <= (0 if murder_replica_of else 1) }}"
       murder_sync must be default, prefer or require.: "{{ murder_sync in ['default', 'prefer', 'require'] }}"
       Set murder_address to the IP address of this host.: >-
-        {{ murder_address is match('[0-9A-Fa-f.:]+$') or not (murder_runs_haproxy or murder_is_frontend and murder_haproxy_hosts) }}
-      Set murder_domains to a list of your mail domains.: "{{ not murder_is_mta or murder_domains is not string and murder_domains | length > 0 }}"
+        {{ murder_text.murder_address is match('[0-9A-Fa-f.:]+$') or not (murder_runs_haproxy or murder_is_frontend and murder_haproxy_hosts) }}
+      Set murder_domains to a list of your mail domains.: "{{ not murder_is_mta or murder_domains is not string and murder_domains is truthy }}"
       murder_imapd_options has an option that murderctl backend join manages.: >-
-        {{ murder_imapd_options | select('match', murder_managed_options, ignorecase=true) | list | length == 0 }}
+        {{ murder_imapd_text | select('match', murder_managed_options, ignorecase=true) | list | length == 0 }}
       Set both murder_tls_cert and murder_tls_key, or neither.: "{{ (not murder_tls_cert) == (not murder_tls_key) }}"
 
 - name: Find the package manager

@@ -1,6 +1,6 @@
 - name: Create a token
   murder.cluster.murderctl:
-    argv: [backend, token, "{{ inventory_hostname }}", "--partner={{ murder_partner }}", "--zone={{ murder_zone }}"]
+    argv: [backend, token, "{{ inventory_hostname }}", "--partner={{ murder_partner }}", "--zone={{ murder_text.murder_zone }}"]
     query: true
   delegate_to: "{{ murder_admin_host }}"
   register: murder_token

@@ -22,13 +22,13 @@
 
 - name: Store the frontends' own secrets
   ansible.builtin.copy:
-    content: "{{ murder_frontend_secrets[item] }}"
+    content: "{{ murder_secret_text[item] | string }}" # otherwise Ansible rewrites a secret that looks like a list
     dest: /etc/murder/secrets/{{ item }}
     group: murder
     mode: "0640"
-  loop: "{{ murder_frontend_secrets | list }}"
+  loop: "{{ murder_secret_text | list }}"
   register: murder_own_secrets
-  when: murder_is_frontend
+  when: murder_is_frontend and murder_secret_text[item] != ''
   no_log: true
   diff: false
 

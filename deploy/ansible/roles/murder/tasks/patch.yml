@@ -8,7 +8,7 @@
   murder.cluster.murderctl: {argv: [backend, switch-over, "{{ inventory_hostname }}", --yes]}
   delegate_to: "{{ murder_admin_host }}"
   register: murder_switchover
-  when: murder_interrupts and murder_partner is truthy
+  when: murder_interrupts and murder_actual_partner is truthy
 
 - name: Update all packages with apt
   ansible.builtin.apt: {upgrade: safe}
@@ -28,9 +28,13 @@
   ansible.builtin.systemd: {name: murderd, state: restarted}
   when: murder_is_node and not murder_reboot | bool
 
-- name: Check that HAProxy and Postfix run
+- name: Start HAProxy and Postfix
   ansible.builtin.systemd: {name: "{{ item }}", state: started}
   loop: "{{ (['haproxy'] if murder_runs_haproxy else []) + (['postfix'] if murder_is_mta else []) }}"
+
+- name: Check Postfix
+  ansible.builtin.import_tasks: postfix_runs.yml
+  when: murder_is_mta and not ansible_check_mode
 
 - name: Wait for the node
   ansible.builtin.import_tasks: ready.yml
@@ -43,6 +47,6 @@
   ansible.builtin.import_tasks: protected.yml
 
 - name: Switch the users back # noqa: no-handler
-  murder.cluster.murderctl: {argv: [backend, switch-over, "{{ murder_partner }}", --yes]}
+  murder.cluster.murderctl: {argv: [backend, switch-over, "{{ murder_actual_partner }}", --yes]}
   delegate_to: "{{ murder_admin_host }}"
   when: murder_switchover is changed

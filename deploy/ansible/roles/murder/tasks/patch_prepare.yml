@@ -19,10 +19,10 @@
       This is the only frontend, so clients would have no service.: "{{ groups.murder_frontends == [inventory_hostname] }}"
       This is the only load balancer in this run, so clients could have no service.: >-
         {{ murder_interrupts and murder_balancer_hosts | intersect(ansible_play_hosts) == [inventory_hostname] }}
-      This server has no replica, so its mailboxes would be unavailable.: "{{ murder_interrupts and murder_is_backend and not murder_partner }}"
+      This server has no replica, so its mailboxes would be unavailable.: "{{ murder_interrupts and murder_is_backend and not murder_actual_partner }}"
       This pair would defer mail, until you change its mode from require to prefer.: >-
         {{ murder_interrupts and 'require' in murder_pairs.json | default([])
-           | selectattr('backend', 'in', [inventory_hostname, murder_partner]) | map(attribute='sync', default='') }}
+           | selectattr('backend', 'in', [inventory_hostname, murder_actual_partner]) | map(attribute='sync', default='') }}
 
 - name: Refresh the package lists
   ansible.builtin.apt: {update_cache: true}

@@ -16,28 +16,26 @@
           {% endif %}
       notify: Reload Postfix
 
-    - name: Read main.cf
-      ansible.builtin.command: postconf -n
-      register: murder_postconf
-      check_mode: false
-      changed_when: false
-
     - name: Change main.cf
-      vars:
-        murder_lines: >-
-          {{ (murder_postfix_defaults | combine(murder_postfix_settings)).items() | map('join', ' = ') | map('split') | map('join', ' ')
-             | map('regex_replace', '= True$', '= yes') | map('regex_replace', '= False$', '= no')
-             | reject('in', murder_postconf.stdout_lines) | list }}
-      when: murder_lines | length > 0
-      block:
-        - name: Show the new settings
-          ansible.builtin.debug: {var: murder_lines}
-          changed_when: ansible_check_mode
+      ansible.builtin.import_tasks: settings.yml
+      vars: {murder_file: /etc/postfix/main.cf, murder_values: "{{ murder_postfix_text }}"}
+      notify: Reload Postfix
 
-        - name: Write the new settings
-          ansible.builtin.command: {argv: "{{ ['postconf', '-e'] + murder_lines }}"}
-          changed_when: true
-          notify: Reload Postfix
+    # A reload does not apply inet_interfaces or inet_protocols (postconf(5)), and fails if Postfix is down.
+    - name: Find out whether Postfix needs a restart
+      ansible.builtin.command: postfix status
+      register: murder_postfix_status
+      check_mode: false
+      changed_when: murder_postfix_status.rc != 0 or murder_edit.names | intersect(['inet_interfaces', 'inet_protocols']) | length > 0
+      failed_when: false
+      notify: Restart Postfix
 
     - name: Start Postfix
       ansible.builtin.systemd: {name: postfix, enabled: true, state: started}
+
+- name: Apply the changes
+  ansible.builtin.meta: flush_handlers
+
+- name: Check Postfix
+  ansible.builtin.import_tasks: postfix_runs.yml
+  when: murder_is_mta and not ansible_check_mode

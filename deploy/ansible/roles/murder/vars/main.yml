@@ -23,6 +23,12 @@ murder_replicas: >-
   {{ groups.murder_backends | map('extract', hostvars) | selectattr('murder_replica_of', 'defined')
      | selectattr('murder_replica_of', 'eq', inventory_hostname) | map(attribute='inventory_hostname') | list }}
 murder_partner: "{{ murder_replica_of or murder_replicas | first | default('') }}"
+# The pair in murder_pairs that this host belongs to. It fails over even if the inventory does not list it.
+murder_pair: >-
+  {{ (murder_active_pairs | selectattr('backend', 'eq', inventory_hostname) | list
+      + murder_active_pairs | selectattr('replica', 'eq', inventory_hostname) | list) | first | default({}) }}
+murder_active_pairs: "{{ murder_pairs.json | default([]) | selectattr('state', 'eq', 'active') | selectattr('replica', 'defined') | list }}"
+murder_actual_partner: "{{ [murder_pair.backend, murder_pair.replica] | reject('eq', inventory_hostname) | first if murder_pair else murder_partner }}"
 
 # In check mode, nothing was installed or started that later tasks could query.
 murder_can_query: "{{ not ansible_check_mode or murder_service.rc == 0 }}"
@@ -39,21 +45,31 @@ murder_secret_names: "{{ murder_coordinator_secret_names if murder_is_coordinato
 
 murder_settings: >-
   {{ lookup('ansible.builtin.template', 'murderd.yml.j2') | from_yaml
-     | combine(murder_config, murder_coordinator_config if murder_is_coordinator else {}, murder_frontend_config if murder_is_frontend else {},
+     | combine(murder_config or {}, murder_is_coordinator and murder_coordinator_config or {}, murder_is_frontend and murder_frontend_config or {},
                recursive=true) }}
 
 murder_postfix_defaults:
-  virtual_mailbox_domains: "{{ murder_domains | join(', ') }}"
+  virtual_mailbox_domains: "{{ murder_domains }}"
   virtual_mailbox_maps: socketmap:inet:127.0.0.1:7404:mailbox
   virtual_transport: murder:inet:[127.0.0.1]:24
   murder_destination_recipient_limit: "50"
   smtputf8_enable: "no"
 
+# The inventory's values, as they are written to files.
+murder_text: >-
+  {{ dict(murder_zone=murder_zone, murder_address=murder_address, murder_smtp_host=murder_smtp_host, murder_balancer_bind=murder_balancer_bind)
+     | murder.cluster.to_text('word', 'the inventory') }}
+murder_imapd_text: "{{ (murder_imapd_options if murder_is_backend else {}) | murder.cluster.to_text('cyrus', 'murder_imapd_options') }}"
+murder_secret_text: "{{ (murder_frontend_secrets if murder_is_frontend else {}) | murder.cluster.to_text('secret', 'murder_frontend_secrets') }}"
+murder_postfix_text: >-
+  {{ murder_postfix_defaults | murder.cluster.to_text('postfix', 'murder_domains')
+     | combine(murder_postfix_settings | murder.cluster.to_text('postfix', 'murder_postfix_settings')) if murder_is_mta else {} }}
+
 # Setting these would undo the join in each run, and so restart Cyrus.
 murder_managed_options: >-
   (.*admins|.*proxyservers|servername|(mupdate|proxy)_.*|smtp_(host|backend)|.*sync_(log.*|host|port|authname|password))$
 murder_needs_token: "{{ 'needs_token' in murder_join_check.json }}"
-murder_join_command: [backend, join, --yes, "--smtp-host={{ murder_smtp_host }}"]
+murder_join_command: [backend, join, --yes, "--smtp-host={{ murder_text.murder_smtp_host }}"]
 
 # Updating a package of Cyrus restarts it. Upgrading murder alone does not.
 murder_interrupts: "{{ murder_update_system | bool or murder_reboot | bool }}"
