@@ -29,7 +29,7 @@ type command struct {
 	name       string
 	line       int
 	words      []string // its tags and tests, in lowercase
-	text       string   // its last quoted string
+	text       string   // its last string, or "" if that has the multi-line form
 	recipients []string // its quoted strings, except for the values of textTags
 	end        byte     // ';', '{', '}', or 0 at the end of the script
 }
@@ -49,7 +49,7 @@ func (l *lexer) command() (c command) {
 			}
 			isText = false
 		case isMultiline(t):
-			isText = false
+			c.text, isText = "", false
 		case isWord && c.name == "":
 			c.name, c.line = strings.ToLower(t), l.line
 		case isWord:

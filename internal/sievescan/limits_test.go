@@ -49,6 +49,8 @@ func TestEveryLimitIsReported(t *testing.T) {
 		{"vacation text:\na\n.\r;", "unusual syntax", false},
 		{"vacationtext:\n\"\n.\n;", "unusual syntax", false},
 		{"ifnot true { stop; }", "unusual syntax", false},
+		{`archive "a";`, `unknown command "archive"`, true},
+		{`require "x"; set "a" "b"; addflag "c"; vacation "d";`, "", true},
 		{"}", "unusual syntax", false},
 	} {
 		actions, why := scanAlone(c.before + `redirect "last";`)

@@ -20,10 +20,17 @@ const (
 	Discard  = "discard"
 	Reject   = "reject" // also ereject
 	Redirect = "redirect"
-	Notify   = "notify" // RFC 5435; with variables, it can send the text of a message
-	FileInto = "fileinto"
-	Include  = "include" // only of a script that was not read
+	Notify   = "notify"   // RFC 5435; with variables, it can send the text of a message
+	FileInto = "fileinto" // also snooze and implicit_keep_target
+	Include  = "include"  // only of a script that was not read
 )
+
+// Snoozed is the target of snooze: a special use, and not a name (Cyrus: lmtp_sieve.c, sieve_snooze).
+const Snoozed = `\Snoozed`
+
+// harmless are the commands that neither keep a message out of the inbox nor forward it (Cyrus 3.6 and 3.12: sieve/sieve.y).
+var harmless = strings.Fields(`require set setflag addflag removeflag mark unmark addheader deleteheader vacation denotify log
+	processimip processcalendar`)
 
 // Action is one command.
 type Action struct {
@@ -76,6 +83,20 @@ func Actions(name string, read func(name string) (text string, ok bool)) (action
 		s.actions[i].Always = a.Always && (a.Command != Discard || !s.saves)
 	}
 	return s.actions, s.incomplete
+}
+
+// Globals returns the names of the server's scripts that one script includes (RFC 6609), under any condition.
+func Globals(text string) (names []string) {
+	for l := (lexer{rest: text}); l.rest != ""; {
+		if c := l.command(); c.includesGlobal() {
+			names = append(names, c.text)
+		}
+	}
+	return names
+}
+
+func (c command) includesGlobal() bool {
+	return c.name == Include && slices.Contains(c.words, ":global")
 }
 
 // skip records that a part of the script was not checked. That part may do anything.
@@ -162,8 +183,14 @@ func (s *scanner) execute(sc *script, c command, r reach) {
 		s.running = always - r
 	case "return":
 		sc.running = always - r
-	case "keep", "snooze":
+	case "keep", "error": // after an error, Cyrus keeps the message
 		s.saves = true
+	case "snooze":
+		s.saves = true
+		report(FileInto, Snoozed)
+	case "implicit_keep_target":
+		r = sometimes // any other action cancels it (Cyrus 3.10: sieve/bc_eval.c)
+		report(FileInto, c.text)
 	case Discard:
 		report(Discard, "")
 	case Reject, "ereject":
@@ -174,10 +201,14 @@ func (s *scanner) execute(sc *script, c command, r reach) {
 	case Notify:
 		report(Notify, strings.Join(c.recipients, " "))
 	case Include:
-		scanned := !slices.Contains(c.words, ":global") && s.scan(c.text, r)
+		scanned := !c.includesGlobal() && s.scan(c.text, r)
 		if !scanned {
 			s.saves, s.running = true, min(s.running, sometimes) // it may do anything
 			report(Include, c.text)
+		}
+	default:
+		if !slices.Contains(harmless, c.name) {
+			s.skip(fmt.Sprintf("line %d of %q has the unknown command %.40q", c.line, sc.name, c.name))
 		}
 	}
 }

@@ -24,7 +24,12 @@ func TestActions(t *testing.T) {
 		"":                    "",
 		"\ufeff\r\nDISCARD ;": "2:discard()!",
 		"keep; discard;":      "1:discard()",
-		"stop; discard;":      "",
+		`snooze :mailbox "Later" "09:00"; discard;`:                            `1:fileinto(\Snoozed)! 1:discard()`,
+		`implicit_keep_target :specialuse "\\Junk" "Junk";`:                    "1:fileinto(Junk)",
+		`implicit_keep_target "Junk"; discard;`:                                "1:fileinto(Junk) 1:discard()!",
+		"fileinto :flags \"a\" text:\nb\n.\n;":                                 "1:fileinto()!",
+		`archive "a"; discard;`:                                                "1:discard()",
+		"stop; discard;":                                                       "",
 		`if size :over 1M { stop; } ereject "no";`:                             "1:reject()",
 		`if header :is "a" ["true", "}"] { discard; }`:                         "1:discard()",
 		"if false # true\n{ discard; } else { redirect \"a\"; }":               "2:redirect(a)!",
@@ -36,6 +41,18 @@ func TestActions(t *testing.T) {
 		`include :global "other"; discard;`:                                    "1:include(other)! 1:discard()",
 	} {
 		if got := summary(script); got != want {
+			t.Errorf("%q: got %q, want %q", script, got, want)
+		}
+	}
+}
+
+func TestGlobals(t *testing.T) {
+	for script, want := range map[string]string{
+		`require ["include"]; if x { include :optional :GLOBAL "spam"; } include :personal "mine";`: "spam",
+		"# include :global \"a\";\n/* include :global \"b\";\n */ keep;":                            "",
+		"vacation text:\r\ninclude :global \"b\";\r\n.\r\n; include :global \"c\";":                 "c",
+	} {
+		if got := strings.Join(Globals(script), " "); got != want {
 			t.Errorf("%q: got %q, want %q", script, got, want)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
+	"murder/internal/sievescan"
 )
 
 // What belongs to a user but is outside their folders. XFER ignores it, so a move carries it or reports it.
@@ -35,6 +36,7 @@ const (
 	caveatSeenTooLong
 	caveatMailboxScript
 	caveatFiledInto
+	caveatUncheckedScript
 )
 
 // caveatTexts follow the name of the user or shared mailbox, in the order of the constants.
@@ -53,6 +55,7 @@ var caveatTexts = []string{
 	"has a reader whose seen state is too long for Cyrus's replication: some mail is unread again",
 	"is filtered by a global Sieve script: unless TARGET has that one too, no rule runs",
 	"accepts posts from users on SOURCE: unless they are on TARGET too, their Sieve scripts can no longer file mail into it",
+	"has a Sieve script that was not checked completely: any folder or global script that it uses must be on TARGET too",
 }
 
 // describe writes user into the commands. A plan groups equal notes, so it passes a placeholder.
@@ -79,30 +82,24 @@ func routeCaveats(source, target *cyrusadmin.Client) caveats {
 
 // scriptCaveats reads the user's active script, and those that it includes. It also returns the names of the global ones.
 func scriptCaveats(ctx context.Context, source *cyrusadmin.Client, session *cyrusadmin.UserSession, inbox mbox.Name) (c caveats, globals []string, err error) {
-	meta, err := source.Meta(ctx, inbox)
-	if err != nil || meta.ActiveScript == "" {
+	script, err := source.ActiveScript(ctx, inbox)
+	if err != nil {
 		return 0, nil, err
 	}
-	for queue, i := []string{meta.ActiveScript}, 0; i < len(queue); i++ {
-		text, err := source.ScriptText(ctx, inbox, meta, queue[i])
-		if err != nil {
-			return 0, nil, err
-		}
-		needs := needsOf(text)
-		globals = append(globals, needs.globals...)
-		if len(globals) > 0 {
-			c |= caveatGlobalScript
-		}
-		if slices.ContainsFunc(needs.folders, func(folder string) bool { return !session.Owns(folder) && !strings.Contains(folder, "${") }) {
+
+	if len(script.Globals) > 0 {
+		c |= caveatGlobalScript
+	}
+	if script.Incomplete != "" {
+		c |= caveatUncheckedScript
+	}
+	for _, a := range script.Actions {
+		named := a.Target != "" && a.Target != sievescan.Snoozed && !strings.Contains(a.Target, "${")
+		if a.Command == sievescan.FileInto && named && !session.Owns(a.Target) {
 			c |= caveatForeignFolder // Cyrus: lmtp_sieve.c, sieve_fileinto, delivers only to local mailboxes
 		}
-		for _, name := range needs.includes {
-			if slices.Contains(meta.Scripts, name) && !slices.Contains(queue, name) {
-				queue = append(queue, name)
-			}
-		}
 	}
-	return c, globals, nil
+	return c, script.Globals, nil
 }
 
 // mailboxScript returns the name of the global script that filters a shared mailbox, if any (lmtp_sieve.c, run_sieve).

@@ -9,6 +9,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/pairs/pairoptions"
 	"murder/cluster/service/jobs"
+	"murder/internal/sievescan"
 )
 
 // checkServerData refuses a move to a backend that is known to lack the user's deny entry, or one of the global scripts in use.
@@ -40,7 +41,7 @@ func (w *worker) checkServerData(ctx context.Context, user string, scripts []str
 		if used && !present {
 			return refuse(fmt.Sprintf("the global Sieve script %q", scripts[i]), "install it")
 		}
-		for _, name := range needsOf(string(script.Source)).globals {
+		for _, name := range sievescan.Globals(string(script.Source)) {
 			if !slices.Contains(scripts, name) {
 				scripts = append(scripts, name)
 			}
