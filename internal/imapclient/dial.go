@@ -161,6 +161,9 @@ func (l proxyLogin) end(h *handshake, st imapwire.Status, code, text string) err
 	case imapwire.CodeName(code) == "AUTHORIZATIONFAILED", strings.Contains(strings.ToLower(text), "authoriz"):
 		// Cyrus: "authorization failure" without a code is about the user, not about us.
 		return ErrNotAuthorized
+	case l.authz != "" && strings.Contains(text, "account disabled"):
+		// Cyrus after 3.12: global.c, mysasl_proxy_policy, returns SASL_DISABLED for a user on the deny list.
+		return ErrNotAuthorized
 	case tooManySessions(text):
 		return fmt.Errorf("%w: %.400s", ErrTooManySessions, text)
 	}
