@@ -3,8 +3,10 @@ package lmtp
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"time"
 
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -47,12 +49,21 @@ func (t *transfer) conclude(rc *recipient, rep reply) {
 		return
 	}
 
-	place := mbox.Stored{Mailbox: rc.route.Name, Delivered: true}
+	place := placeOf(rc.route, t.cfg.Resolver.Folder)
 	if t.c.ownID {
 		_, place.Session = rep.textAndSession()
 	}
 	rc.settled = true
 	t.stored, t.places = append(t.stored, result{rc, rep.passedOn()}), append(t.places, place)
+}
+
+// placeOf says where a delivery is, unless Sieve has filed it. The backend may match a detail that names no folder to any of the
+// user's (lmtpd.c, deliver_local).
+func placeOf(route Route, find func(mbox.Name) locate.Status) mbox.Stored {
+	if route.Folder != route.Name && find(route.Folder) == locate.Found {
+		return mbox.Stored{Mailbox: route.Folder, Delivered: true}
+	}
+	return mbox.Stored{Mailbox: route.Name, Delivered: true, Subtree: !route.Shared && strings.Contains(route.Path, "+")}
 }
 
 // awaitReplica settles the recipients for whom a synchronous backend has stored the message. After a failure only the MTA

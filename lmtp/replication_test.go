@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"murder/internal/backend"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 	"murder/test/kit/safety"
 )
@@ -150,5 +151,29 @@ func TestHoldsWaitForTheReplica(t *testing.T) {
 	slow.expect("250")
 	if err := h.set.Drain(t.Context(), "be1"); err != nil || !list[0].Gone() {
 		t.Errorf("the delivery still delays a hold: %v", err)
+	}
+}
+
+func TestPlaceOfADelivery(t *testing.T) {
+	find := func(name mbox.Name) locate.Status {
+		if name == "user.kim.work" {
+			return locate.Found
+		}
+		return locate.NotFound
+	}
+	for _, c := range []struct {
+		path         string
+		folder, want mbox.Name
+		subtree      bool
+	}{
+		{"kim", "user.kim", "user.kim", false},
+		{"kim+work", "user.kim.work", "user.kim.work", false},
+		{"kim+WORK", "user.kim.WORK", "user.kim", true},
+		{"kim+a!b", "user.kim", "user.kim", true},
+	} {
+		got := placeOf(Route{Target: Target{Name: "user.kim", Folder: c.folder}, Path: c.path}, find)
+		if got != (mbox.Stored{Mailbox: c.want, Delivered: true, Subtree: c.subtree}) {
+			t.Errorf(safety.Violation+"%s: got %+v", c.path, got)
+		}
 	}
 }

@@ -93,6 +93,11 @@ func TestSyncOfMailThatSieveFilesElsewhere(t *testing.T) {
 	s := startModeSite(t, 1, "require")
 	s.as(t, s.be1, "cyrus", "CREATE team", "SETACL team kim p", "SETACL team cyrus lr",
 		"CREATE user.lee", "SETACL user.lee anyone p", "SETACL user.lee cyrus lr")
+	var folders []string
+	for i := range 55 { // more than a caller compares by itself
+		folders = append(folders, fmt.Sprint("CREATE INBOX.f", i))
+	}
+	s.as(t, s.be1, "kim", append(folders, "SETACL INBOX.f1 cyrus lr", "SETACL INBOX.f2 cyrus lr")...)
 	s.awaitReplicated(t)
 	noError(t, s.be1.Extend(s.imapdConf+"lmtp_sync_log: no\n", s.cyrusConf))
 	noError(t, s.be1.Restart())
@@ -111,6 +116,8 @@ func TestSyncOfMailThatSieveFilesElsewhere(t *testing.T) {
 	for _, c := range []struct{ id, commands, mailbox string }{
 		{"named", `fileinto "team";`, "team"},
 		{"computed", `set "to" "lee"; fileinto "user.${to}";`, "user.lee"},
+		{"own", `fileinto "INBOX.f1";`, "user.kim.f1"},
+		{"own-computed", `set "n" "2"; fileinto "INBOX.f${n}";`, "user.kim.f2"},
 	} {
 		activate(c.commands)
 		s.wantUnconfirmed(t, "kim", c.id)

@@ -35,8 +35,8 @@ type barriers struct {
 	wake    chan struct{} // for the writer
 	reading chan struct{} // held by the caller who compares mailboxes
 
-	postable postableCheck
-	flushes  flushes
+	checks  sharedChecks
+	flushes flushes
 
 	mu       sync.Mutex
 	feeder   *feederConn // nil unless one has started
@@ -57,7 +57,7 @@ func (s *Service) barriersOf(backend mbox.Server) *barriers {
 	if h.barriers == nil {
 		h.barriers = &barriers{log: newBarrierLog(), advanced: make(chan struct{}),
 			wake: make(chan struct{}, 1), reading: make(chan struct{}, 1),
-			postable: postableCheck{turn: make(chan struct{}, 1)}, flushes: flushes{turn: make(chan struct{}, 1)}}
+			flushes: flushes{turn: make(chan struct{}, 1)}}
 	}
 	return h.barriers
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -15,34 +14,49 @@ import (
 )
 
 // Sieve can file a message into any mailbox of the backend to which the recipient may post (lmtp_sieve.c, sieve_fileinto).
-// lmtpd does not say where. So the recipient's script tells which mailboxes to compare, besides the recipient's own.
+// lmtpd does not say where. So the recipient's script tells which mailboxes to compare.
 
 // maxPostable is how many mailboxes are compared for a script that does not name its targets.
 const maxPostable = 1000
 
-// filing is where scripts can put mail, outside their users' folders.
+// filing is where deliveries can have put mail.
 type filing struct {
-	names    []mbox.Name
-	anywhere bool
+	own      []mbox.Name // folders of the recipients
+	trees    []mbox.Name // the inboxes of those for whom any folder is possible
+	names    []mbox.Name // outside the recipients' folders
+	anywhere bool        // any postable mailbox is possible
 }
 
-func (f *filing) add(ns mbox.Namespace, inbox mbox.Name, script cyrusadmin.Script) {
-	f.anywhere = f.anywhere || script.Incomplete != "" || script.FilesByID
-
+// add takes a delivery to a user. Cyrus falls back to the inbox (lmtpd.c, deliver_local). exists looks for a name on the backend.
+func (f *filing) add(ns mbox.Namespace, addressed mbox.Name, script cyrusadmin.Script, exists func(mbox.Name) bool) {
+	inbox := fsm.MoveRoot(addressed)
 	user, _ := ns.Owner(inbox)
+	f.own = append(f.own, inbox, addressed)
+
+	anywhere := script.Incomplete != "" || script.FilesByID
+	// A script in a home directory (sieveusehomedir) looks like none.
+	anyOwn := script.Name == "" || script.StoresUnnamed || !exists(addressed)
 	for _, a := range script.Actions {
 		switch a.Command {
 		case sievescan.Include:
-			f.anywhere = true
+			anywhere = true
 		case sievescan.FileInto:
 			// sieve_utf8fileinto decides how a script writes names.
-			f.addTarget(ns.View(user, false, true), a.Target)
-			f.addTarget(ns.View(user, false, false), a.Target)
+			asText := f.addTarget(ns.View(user, false, true), a.Target)
+			asUTF7 := f.addTarget(ns.View(user, false, false), a.Target)
+			// A target that does not exist is computed, is a special use, or has been renamed since.
+			anyOwn = anyOwn || !exists(asText) && !exists(asUTF7)
 		}
+	}
+
+	f.anywhere = f.anywhere || anywhere
+	if anywhere || anyOwn {
+		f.trees = append(f.trees, inbox)
 	}
 }
 
-func (f *filing) addTarget(v mbox.Viewer, target string) {
+// addTarget returns the target's name, or "" if it has none.
+func (f *filing) addTarget(v mbox.Viewer, target string) mbox.Name {
 	// A variable (RFC 5229) or an encoded character (RFC 5228) cannot change the levels before it.
 	fixed, _, computed := strings.Cut(target, "${")
 	if computed {
@@ -50,15 +64,21 @@ func (f *filing) addTarget(v mbox.Viewer, target string) {
 		child, err := v.Internal(mbox.Extern(parent + "x"))
 		isOwn := parent != "" && (err != nil || v.Owns(child))
 		f.anywhere = f.anywhere || !isOwn
-		return
+		return ""
 	}
 
 	// The scanner reads no multi-line string.
 	f.anywhere = f.anywhere || target == ""
 	name, err := v.Internal(mbox.Extern(target))
-	if err == nil && !v.Owns(name) {
+	switch {
+	case err != nil || target == "":
+		return ""
+	case v.Owns(name):
+		f.own = append(f.own, name)
+	default:
 		f.names = append(f.names, name)
 	}
+	return name
 }
 
 // readFiling reads the scripts of the recipients.
@@ -84,10 +104,17 @@ func (s *Service) readFiling(ctx context.Context, backend mbox.Server, b *barrie
 		if err != nil && !refused {
 			return f, err
 		}
-		f.anywhere = f.anywhere || refused
-		f.add(s.admin.Namespace(), root, script)
+		if refused {
+			script.Incomplete = err.Error()
+		}
+		f.add(s.admin.Namespace(), mail.Mailbox, script, func(name mbox.Name) bool { return isAt(s.host.State(), backend, name) })
 	}
 	return f, nil
+}
+
+func isAt(v *fsm.View, backend mbox.Server, name mbox.Name) bool {
+	e, _ := v.Get(name)
+	return e.Location.Server() == backend && !v.InDeletedTree(name)
 }
 
 // postable returns the backend's mailboxes to which others than their owner may post, shared ones first.
@@ -116,30 +143,4 @@ func othersMayPost(acl mbox.ACL, owner mbox.UserID) bool {
 		}
 	}
 	return false
-}
-
-// postableCheck is the latest comparison of a backend's postable mailboxes.
-type postableCheck struct {
-	turn    chan struct{} // guards the rest
-	began   time.Time
-	lacking []mbox.Name
-}
-
-// lackingInPostable compares once for all callers who were waiting when it began, so its cost does not grow with their number.
-func (s *Service) lackingInPostable(ctx context.Context, backend mbox.Server, b *barriers) (lacking []mbox.Name, _ error) {
-	check, called := &b.postable, time.Now()
-	err := inTurn(ctx, check.turn, func() (err error) {
-		if check.began.After(called) {
-			lacking = check.lacking
-			return nil
-		}
-
-		began := time.Now()
-		lacking, err = s.lacking(ctx, backend, b, postable(s.host.State(), s.admin.Namespace(), backend))
-		if err == nil {
-			check.began, check.lacking = began, lacking
-		}
-		return err
-	})
-	return lacking, err
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/pairs/diff"
@@ -90,16 +92,22 @@ func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *b
 	if _, err := s.host.Barrier(ctx); err != nil { // Sieve may just have created a folder
 		return "", err
 	}
+	called := time.Now()
 	filed, err := s.readFiling(ctx, backend, b, unseen)
 	if err != nil {
 		return "", fmt.Errorf("reading a Sieve script on %s: %w", backend, err)
 	}
-	others := slices.AppendSeq(filed.names, maps.Keys(suspected.refused))
-	names := suspectNames(s.host.State(), backend, unseen, others)
+	others := slices.AppendSeq(slices.Concat(filed.own, filed.names), maps.Keys(suspected.refused))
+	names, large := suspectNames(s.host.State(), backend, unseen, others, filed.trees)
+	if filed.anywhere {
+		large = append(large, allPostable)
+	}
 
 	lacking, err := s.lacking(ctx, backend, b, names)
-	if err == nil && len(lacking) == 0 && filed.anywhere {
-		lacking, err = s.lackingInPostable(ctx, backend, b)
+	for i := 0; i < len(large) && err == nil && len(lacking) == 0; i++ {
+		lacking, err = b.checks.share(ctx, large[i], called, func() ([]mbox.Name, error) {
+			return s.lacking(ctx, backend, b, s.expand(backend, large[i]))
+		})
 	}
 	if refusal, refused := errors.AsType[*imapclient.StatusError](err); refused {
 		return fmt.Sprintf("%s cannot be compared: %v", admin.Few(names), refusal), nil
@@ -115,26 +123,101 @@ func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *b
 		"configdirectory is writable and not full", admin.Few(lacking)), nil
 }
 
-func suspectNames(v *fsm.View, backend mbox.Server, unseen []mbox.Stored, others []mbox.Name) (names []mbox.Name) {
-	for _, name := range others {
-		if e, _ := v.Get(name); e.Location.Server() == backend && !v.InDeletedTree(name) {
-			names = append(names, name)
-		}
-	}
-	add := func(e mbox.Entry) bool {
-		names = append(names, e.Name)
-		return true
-	}
+// suspectNames returns the mailboxes that a caller compares by itself, and the roots of the trees that are too large for that.
+func suspectNames(v *fsm.View, backend mbox.Server, unseen []mbox.Stored, others, trees []mbox.Name) (names, large []mbox.Name) {
+	names = slices.DeleteFunc(others, func(name mbox.Name) bool { return !isAt(v, backend, name) })
 	for _, mail := range unseen {
 		names = append(names, mail.Mailbox)
-		if root := fsm.MoveRoot(mail.Mailbox); mail.Delivered && root.IsInbox() {
-			mbox.Subtree(v, root, add)
-		} else if mail.Subtree {
-			mbox.Subtree(v, mail.Mailbox, add)
+		switch root := fsm.MoveRoot(mail.Mailbox); {
+		case mail.Delivered && root.IsInbox() && v.ClusterVersion() < fsm.Version8: // an older frontend does not name the folder
+			trees = append(trees, root)
+		case mail.Subtree:
+			trees = append(trees, mail.Mailbox)
+		}
+	}
+
+	slices.Sort(trees)
+	for _, root := range slices.Compact(trees) {
+		if tree := treeOf(v, root); len(tree) <= readBatch {
+			names = append(names, tree...)
+		} else {
+			large = append(large, root)
 		}
 	}
 	slices.Sort(names)
-	return slices.Compact(names)
+	return slices.Compact(names), large
+}
+
+func treeOf(v *fsm.View, root mbox.Name) (names []mbox.Name) {
+	mbox.Subtree(v, root, func(e mbox.Entry) bool {
+		names = append(names, e.Name)
+		return true
+	})
+	return names
+}
+
+// allPostable takes the place of a tree's root, and stands for a backend's postable mailboxes.
+const allPostable mbox.Name = ""
+
+func (s *Service) expand(backend mbox.Server, root mbox.Name) []mbox.Name {
+	if root == allPostable {
+		return postable(s.host.State(), s.admin.Namespace(), backend)
+	}
+	return treeOf(s.host.State(), root)
+}
+
+// sharedChecks has the comparisons of large trees that callers are waiting for.
+type sharedChecks struct {
+	mu     sync.Mutex
+	byRoot map[mbox.Name]*sharedCheck
+}
+
+// sharedCheck is the latest comparison of a tree.
+type sharedCheck struct {
+	callers int           // sharedChecks.mu guards it
+	turn    chan struct{} // guards the rest
+	began   time.Time
+	lacking []mbox.Name
+}
+
+// share compares once for all who had called when it began, so the cost does not grow with their number.
+func (c *sharedChecks) share(ctx context.Context, root mbox.Name, called time.Time, compare func() ([]mbox.Name, error)) (lacking []mbox.Name, _ error) {
+	check := c.count(root, 1)
+	defer c.count(root, -1)
+
+	err := inTurn(ctx, check.turn, func() (err error) {
+		if check.began.After(called) {
+			lacking = check.lacking
+			return nil
+		}
+
+		began := time.Now()
+		lacking, err = compare()
+		if err == nil {
+			check.began, check.lacking = began, lacking
+		}
+		return err
+	})
+	return lacking, err
+}
+
+// count adds or removes a caller. A check is dropped with its last one.
+func (c *sharedChecks) count(root mbox.Name, callers int) *sharedCheck {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byRoot == nil {
+		c.byRoot = map[mbox.Name]*sharedCheck{}
+	}
+	if c.byRoot[root] == nil {
+		c.byRoot[root] = &sharedCheck{turn: make(chan struct{}, 1)}
+	}
+
+	check := c.byRoot[root]
+	check.callers += callers
+	if check.callers == 0 {
+		delete(c.byRoot, root)
+	}
+	return check
 }
 
 // lacking returns the mailboxes in which the backend has mail that replication does not bring to the replica.

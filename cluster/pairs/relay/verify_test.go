@@ -91,3 +91,29 @@ func TestComparisonForADelivery(t *testing.T) {
 		})
 	}
 }
+
+func TestTreeIsComparedOnceForEarlierCallers(t *testing.T) {
+	var checks sharedChecks
+	checks.count("user.kim", 1) // another caller is waiting
+	runs, early := 0, time.Now().Add(-time.Second)
+	compare := func() ([]mbox.Name, error) {
+		runs++
+		return []mbox.Name{"user.kim.work"}, nil
+	}
+
+	for i, c := range []struct {
+		root   mbox.Name
+		called time.Time
+		runs   int
+	}{{"user.kim", early, 1}, {"user.kim", early, 1}, {"user.lee", early, 2}, {"user.kim", early.Add(time.Hour), 3}} {
+		lacking, err := checks.share(t.Context(), c.root, c.called, compare)
+		if len(lacking) != 1 || err != nil || runs != c.runs {
+			t.Errorf(safety.Violation+"call %d: got %v, %v after %d comparisons", i, lacking, err, runs)
+		}
+	}
+
+	checks.count("user.kim", -1)
+	if len(checks.byRoot) > 0 {
+		t.Errorf("checks are left: %v", checks.byRoot)
+	}
+}
