@@ -63,6 +63,15 @@ func TestOldReleaseAsASynchronousReplica(t *testing.T) {
 	s.refused(t, tooOld, "backend", "replica", "sync", backend, "prefer")
 }
 
+func TestSwitchoverToANewerSeriesIsRefused(t *testing.T) {
+	t.Parallel()
+	cyrus.Release36.Require(t)
+	cyrus.Release310.Require(t)
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1},
+		cyrus.Options{Backends: 2, NoPush: true, Releases: map[string]cyrus.Release{"be1": cyrus.Release36, "be2": cyrus.Release310}})
+	s.refused(t, "upgrade "+s.be1.Server+" first", "backend", "switch-over", s.be1.Server, "--yes")
+}
+
 // requireBarriers skips a test of synchronous replication if the default release has none.
 func requireBarriers(t testing.TB) {
 	t.Helper()

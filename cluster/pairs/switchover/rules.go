@@ -7,6 +7,7 @@ import (
 	"murder/cluster/pairs/replication"
 	"murder/cluster/peer/outcome"
 	"murder/fsm"
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -34,6 +35,16 @@ func Target(v *fsm.View, from mbox.Server) (mbox.Server, error) {
 		return "", err
 	}
 	return pair.Partner, nil
+}
+
+// checkSeries refuses to leave an older series as the replica. A replica compiles each Sieve script, and refuses the mailbox if
+// it lacks an extension, which stops replication (Cyrus 3.6.1: mailbox.c, mailbox_update_sieve).
+func checkSeries(from, to mbox.Server, active, replica cyrusadmin.Version) error {
+	if !active.OlderSeries(replica) {
+		return nil
+	}
+	return fmt.Errorf("%s runs Cyrus %v, and as the replica it could refuse changes from %v on %s, which would stop replication: "+
+		"upgrade %[1]s first, or move its users; see docs/guides/upgrade-cyrus.md", from, active, replica, to)
 }
 
 // errDirect refuses a pair whose old server would go on writing to the new one.

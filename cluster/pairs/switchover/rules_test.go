@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -29,6 +30,20 @@ func TestRequestsDuringASwitchover(t *testing.T) {
 					t.Errorf("%s, %+v for %s: got %v, want %q", name, req, named, err, want)
 				}
 			}
+		}
+	}
+}
+
+func TestOlderSeriesDoesNotBecomeTheReplica(t *testing.T) {
+	for versions, refused := range map[[2]cyrusadmin.Version]bool{
+		{{3, 6, 1}, {3, 10, 2}}:  true,
+		{{3, 10, 2}, {3, 6, 1}}:  false,
+		{{3, 10, 1}, {3, 10, 2}}: false,
+		{{}, {3, 10, 2}}:         false,
+		{{3, 6, 1}, {}}:          false,
+	} {
+		if err := checkSeries("a", "b", versions[0], versions[1]); (err != nil) != refused {
+			t.Errorf("%v: got %v", versions, err)
 		}
 	}
 }

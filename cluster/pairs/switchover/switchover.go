@@ -197,6 +197,11 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketm
 			return false, fmt.Errorf("%w. Upgrade Cyrus there; if a lost disk may cost the latest mail, run murderctl backend replica sync %s off instead", err, from)
 		}
 	}
+	active, activeErr := p.backend.Version(ctx)
+	replica, replicaErr := p.replica.Version(ctx)
+	if err := cmp.Or(activeErr, replicaErr, checkSeries(from, to, active, replica)); err != nil {
+		return false, err
+	}
 	if err := backends.CheckWritable(ctx, p.replica, writeProbe); err != nil {
 		return false, fmt.Errorf("%s: %w", to, err)
 	}
