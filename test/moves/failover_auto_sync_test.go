@@ -19,7 +19,11 @@ import (
 	"murder/test/kit/safety"
 )
 
-const nothingMissing = "No acknowledged mail is missing"
+// The verdict before a failover, and after it.
+const (
+	nothingMissing = "No acknowledged mail is missing"
+	nothingLost    = "the replica had all acknowledged mail"
+)
 
 func startAutoPair(t *testing.T, mode string) (autoSite, modeSite) {
 	t.Helper()
@@ -60,7 +64,7 @@ func TestAutomaticFailoverNeedsProtection(t *testing.T) {
 	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
 	s.awaitDelivery(t, "kim", "after")
 	s.wantMail(t, "kim", "INBOX", "first", "unprotected", "protected", "after")
-	s.awaitStatusText(t, nothingMissing)
+	s.awaitStatusText(t, nothingLost)
 }
 
 func TestProtectedPairFailsOverWhateverItsLag(t *testing.T) {

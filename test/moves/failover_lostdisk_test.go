@@ -28,6 +28,7 @@ func TestForgetKeepsWhatAFencedBackendHas(t *testing.T) {
 	s.be1.Kill()
 	s.refused(t, "cannot ask "+s.be1.Server, "backend", "forget", s.be1.Server)
 	s.ctl(t, "backend", "forget", s.be1.Server, "--yes")
+	wantIn(t, s.ctl(t, "backend", "replica", "list", "-o", "json"), `"left_behind"`)
 }
 
 // loseFolders fails over, gives kim's inbox a name, and lets the successor lose more of its folders than the brake allows.

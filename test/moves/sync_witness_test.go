@@ -70,7 +70,7 @@ func TestMailWaitsWithoutQuorumAndWitness(t *testing.T) {
 	s.be1.Kill()
 	noError(t, s.StartAll([]string{"a2", "c2", "c3"}))
 	s.status(t, s.be1, "it has failed over", func(st pairstatus.Status) bool { return st.State == pairstatus.StateReturned })
-	s.awaitStatusText(t, nothingMissing)
+	s.awaitStatusText(t, nothingLost)
 
 	noError(t, s.be1.Start())
 	pair.awaitSync(t, s.be2, "protected")

@@ -89,7 +89,7 @@ func (u *unattendedSite) expectFailover(n *server) {
 	u.note(n.Name + " has failed over")
 
 	u.checkHomes()
-	if out, _, _ := u.murderctl("status"); !strings.Contains(out, "No acknowledged mail is missing") {
+	if out, _, _ := u.murderctl("status"); !strings.Contains(out, "the replica had all acknowledged mail") {
 		fail(untold, "status says:\n"+out)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -110,6 +111,11 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p pairjob.Par
 	}
 	if err := pairjob.Write(ctx, s.host, mbox.Remove, deleted); err != nil {
 		return 0, 0, err
+	}
+	if len(lacking) > 0 { // the status still counts them once they are forgotten
+		if err := t.Step(pairjob.StepSwitching, strconv.Itoa(len(lacking))); err != nil {
+			return 0, 0, err
+		}
 	}
 	// The mark raises the alert for missing mailboxes, and lets murderctl backend forget remove them.
 	if err := pairjob.Write(ctx, s.host, mbox.MarkMissing, lacking); err != nil {

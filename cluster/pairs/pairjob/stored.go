@@ -5,6 +5,7 @@ package pairjob
 import (
 	"encoding/json"
 	"iter"
+	"strconv"
 
 	"murder/cluster/admin"
 	"murder/fsm"
@@ -116,6 +117,8 @@ type Job struct {
 	Recovery *Recovery `json:"recovery,omitempty"`
 
 	Params Params `json:"-"`
+	// LeftBehind counts the mailboxes that the backend's latest failover has not switched. It is a failover's ItemReport.Data.
+	LeftBehind int `json:"-"`
 }
 
 // Latest returns each backend's latest job.
@@ -130,6 +133,11 @@ func Latest(v *fsm.View) map[mbox.Server]*Job {
 		job := &Job{ID: j.ID, Kind: j.Kind, Step: it.Step, State: it.State.String(), Finished: j.Pending() == 0, Worker: it.Worker, Error: it.Error, Params: p}
 		if c := new(Checkpoint); j.Kind == KindReturn && json.Unmarshal([]byte(it.Data), c) == nil {
 			job.Recovery = &c.Recovery
+		}
+		if j.Kind == KindFailover {
+			job.LeftBehind, _ = strconv.Atoi(it.Data)
+		} else if earlier := latest[p.Backend]; earlier != nil {
+			job.LeftBehind = earlier.LeftBehind
 		}
 		latest[p.Backend] = job
 	}

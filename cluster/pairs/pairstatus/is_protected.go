@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/pairs/pairjob"
 	"murder/cluster/pairs/replication"
 	"murder/cluster/pairs/syncrep"
@@ -69,10 +71,12 @@ func (s *Status) explainPending(v *fsm.View, obstacle error) {
 // verdict on the acknowledged mail.
 func (s Status) DescribeSync() string {
 	switch verdict := s.Acknowledged; {
-	case verdict != nil && verdict.Safe && s.Missing > 0: // a finding names the mailboxes that users cannot reach
+	case verdict != nil && verdict.Safe && s.FailingOver: // it is not known yet which mailboxes will switch
 		return ""
 	case verdict != nil && verdict.Dismissed:
 		return "the report of lost mail was dismissed"
+	case verdict != nil && s.State != StateActive && !s.FailingOver:
+		return s.describeFailover()
 	case verdict != nil:
 		return verdict.Summary()
 	case s.SyncPending:
@@ -85,4 +89,27 @@ func (s Status) DescribeSync() string {
 		return fmt.Sprintf("deferring mail (%s)", s.Sync)
 	}
 	return fmt.Sprintf("not protected (%s)", s.Sync)
+}
+
+// SwitchedAll reports whether the verdict is safe, and no failover has kept a mailbox from its users.
+func (s Status) SwitchedAll() bool {
+	return s.Acknowledged != nil && s.Acknowledged.Safe && s.Missing+s.LeftBehind == 0
+}
+
+// describeFailover is the verdict on a completed failover. It says nothing about what has happened to the successor since.
+func (s Status) describeFailover() string {
+	text := "At the failover of " + s.FencedAt.Format(time.DateTime+" MST") + ", "
+	if s.SwitchedAll() {
+		return text + "the replica had all acknowledged mail"
+	}
+
+	if n := max(s.Missing, s.LeftBehind); n > 0 {
+		text += "users lost access to " + admin.Count(n, "set-aside or missing mailbox")
+	} else {
+		text += "acknowledged mail may have been lost"
+	}
+	if !s.Acknowledged.Safe {
+		text += ". " + s.Acknowledged.Summary()
+	}
+	return text
 }

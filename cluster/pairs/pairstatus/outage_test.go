@@ -77,7 +77,7 @@ func TestWaitingReturnSaysWhatHappened(t *testing.T) {
 	s := Status{Backend: "a", Replica: "r", FencedAt: time.Date(2026, 3, 1, 14, 30, 0, 0, time.UTC),
 		Acknowledged: &supervisor.Verdict{Safe: true}, Job: &pairjob.Job{Step: pairjob.StepWaiting}}
 	f := s.waitingFinding()
-	if f.Impact != "It failed over to r at 2026-03-01 14:30:00 UTC. No acknowledged mail is missing." ||
+	if f.Impact != "It failed over to r at 2026-03-01 14:30:00 UTC. The replica had all acknowledged mail." ||
 		!strings.Contains(f.Lines()[0], "repair and start it") {
 		t.Errorf("got %+v", f)
 	}

@@ -55,6 +55,10 @@ type Status struct {
 	// Missing counts the mailboxes that are still on a fenced backend; MissingNames are the first 20.
 	Missing      int      `json:"missing"`
 	MissingNames []string `json:"missing_names,omitempty"`
+	// FailingOver means that the backend is fenced, but that its replica has not taken over yet.
+	FailingOver bool `json:"failing_over,omitempty"`
+	// LeftBehind counts the mailboxes that its failover has set aside or not found, even if they were forgotten or recovered since.
+	LeftBehind int `json:"left_behind,omitempty"`
 	// AutoSeconds is for how long the backend must be dead to fail over automatically; 0 if it never does.
 	AutoSeconds int          `json:"auto_seconds,omitempty"`
 	Job         *pairjob.Job `json:"job,omitempty"` // its latest failover or return
@@ -72,6 +76,17 @@ func (s Status) Condition() string {
 		return "waiting to return"
 	}
 	return s.State
+}
+
+// DescribeTakeover says how far the failover of a fenced backend has come.
+func (s Status) DescribeTakeover() string {
+	switch j := s.Job; {
+	case !s.FailingOver:
+		return s.Replica + " has taken over"
+	case j != nil && j.Kind == pairjob.KindFailover && !j.Finished && j.State != "failed":
+		return fmt.Sprintf("its failover to %s is at the step %s", s.Replica, cmp.Or(j.Step, pairjob.StepFencing))
+	}
+	return fmt.Sprintf("its failover to %s has stopped before its end", s.Replica)
 }
 
 // LacksReplica reports whether the backend should have a working replica, and has none.
@@ -139,6 +154,11 @@ func Of(v *fsm.View, name mbox.Server, jobs map[mbox.Server]*pairjob.Job) Status
 			}
 			return len(s.MissingNames) < min(s.Missing, maxNamed)
 		})
+	}
+
+	s.FailingOver = !pair.Replaced()
+	if s.Job != nil && pair.Replaced() {
+		s.LeftBehind = s.Job.LeftBehind
 	}
 	return s
 }

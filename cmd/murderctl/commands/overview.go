@@ -230,7 +230,7 @@ func (o overview) replicas() []string {
 		row := fmt.Sprintf("%s to %s: %s", r.Backend, r.Replica, r.BriefLag())
 		switch {
 		case r.State != pairstatus.StateActive:
-			row = fmt.Sprintf("%s is %s; %s has taken over", r.Backend, r.Condition(), r.Replica)
+			row = fmt.Sprintf("%s is %s; %s", r.Backend, r.Condition(), r.DescribeTakeover())
 		case r.Replica == "":
 			row = r.Backend + " has no replica"
 		case r.LacksReplica():
