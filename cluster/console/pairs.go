@@ -72,7 +72,7 @@ func (c *Console) viewPairs(statuses []pairstatus.Status, backends []backendView
 
 		v.Serving = statusOf[v.Servers[0].Name]
 		if s.Acknowledged != nil {
-			v.Verdict, v.Lost = s.DescribeSync(), !s.SwitchedAll()
+			v.Verdict, v.Lost = s.DescribeSync(), !s.Acknowledged.Safe || s.LeftBehind > 0
 		}
 		if v.Unprotected {
 			unprotected = append(unprotected, v)

@@ -119,7 +119,7 @@ func (s *Service) expiringCopy(v *fsm.View, st Status) mbox.Name {
 // waitingFinding describes a return that has not begun. After an automatic failover, it is the first thing that an operator reads.
 func (s Status) waitingFinding() admin.Finding {
 	impact := "It failed over to " + s.Replica + " at " + s.FencedAt.Format(time.DateTime+" MST") + "."
-	if s.SwitchedAll() { // lost mail has its own finding
+	if s.switchedAll() { // lost mail has its own finding
 		impact += " The replica had all acknowledged mail."
 	}
 

@@ -91,15 +91,15 @@ func (s Status) DescribeSync() string {
 	return fmt.Sprintf("not protected (%s)", s.Sync)
 }
 
-// SwitchedAll reports whether the verdict is safe, and no failover has kept a mailbox from its users.
-func (s Status) SwitchedAll() bool {
+// switchedAll reports whether the verdict is safe, and no failover has kept a mailbox from its users.
+func (s Status) switchedAll() bool {
 	return s.Acknowledged != nil && s.Acknowledged.Safe && s.Missing+s.LeftBehind == 0
 }
 
 // describeFailover is the verdict on a completed failover. It says nothing about what has happened to the successor since.
 func (s Status) describeFailover() string {
 	text := "At the failover of " + s.FencedAt.Format(time.DateTime+" MST") + ", "
-	if s.SwitchedAll() {
+	if s.switchedAll() {
 		return text + "the replica had all acknowledged mail"
 	}
 

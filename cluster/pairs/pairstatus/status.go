@@ -78,17 +78,6 @@ func (s Status) Condition() string {
 	return s.State
 }
 
-// DescribeTakeover says how far the failover of a fenced backend has come.
-func (s Status) DescribeTakeover() string {
-	switch j := s.Job; {
-	case !s.FailingOver:
-		return s.Replica + " has taken over"
-	case j != nil && j.Kind == pairjob.KindFailover && !j.Finished && j.State != "failed":
-		return fmt.Sprintf("its failover to %s is at the step %s", s.Replica, cmp.Or(j.Step, pairjob.StepFencing))
-	}
-	return fmt.Sprintf("its failover to %s has stopped before its end", s.Replica)
-}
-
 // LacksReplica reports whether the backend should have a working replica, and has none.
 func (s Status) LacksReplica() bool {
 	return s.Redundancy == replication.RedundancyLost

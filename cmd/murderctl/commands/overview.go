@@ -15,6 +15,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/moves/move"
 	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/pairjob"
 	"murder/cluster/pairs/pairstatus"
 	"murder/cluster/pairs/switchover"
 	"murder/cmd/murderctl/output"
@@ -230,7 +231,7 @@ func (o overview) replicas() []string {
 		row := fmt.Sprintf("%s to %s: %s", r.Backend, r.Replica, r.BriefLag())
 		switch {
 		case r.State != pairstatus.StateActive:
-			row = fmt.Sprintf("%s is %s; %s", r.Backend, r.Condition(), r.DescribeTakeover())
+			row = fmt.Sprintf("%s is %s; %s", r.Backend, r.Condition(), describeTakeover(r))
 		case r.Replica == "":
 			row = r.Backend + " has no replica"
 		case r.LacksReplica():
@@ -248,6 +249,17 @@ func (o overview) replicas() []string {
 		}
 	}
 	return append(lacking, others...)
+}
+
+// describeTakeover says how far the failover of a fenced backend has come.
+func describeTakeover(s pairstatus.Status) string {
+	switch j := s.Job; {
+	case !s.FailingOver:
+		return s.Replica + " has taken over"
+	case j != nil && j.Kind == pairjob.KindFailover && !j.Finished && j.State != "failed":
+		return fmt.Sprintf("its failover to %s is at the step %s", s.Replica, cmp.Or(j.Step, pairjob.StepFencing))
+	}
+	return fmt.Sprintf("its failover to %s has stopped before its end", s.Replica)
 }
 
 func (o overview) jobs() (rows []string) {
