@@ -43,7 +43,7 @@ func TestStorageOfAnyRoot(t *testing.T) {
 		resources := slices.Insert([]string{"MESSAGE 3 4"}, r.IntN(2), fmt.Sprint("STORAGE ", used, limit))
 		text := written + " (" + strings.Join(resources, " ") + ")\r\n"
 
-		want := Storage{Root: mbox.Extern(root), Used: used, Limit: limit, others: []string{"MESSAGE", "4"}}
+		want := Storage{Root: mbox.Extern(root), Used: used, Limit: limit, Messages: &MessageQuota{3, 4}, others: []string{"MESSAGE", "4"}}
 		if got, err := parseStorage(text); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("%q: got %+v, %v", text, got, err)
 		}

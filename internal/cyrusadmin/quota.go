@@ -17,12 +17,16 @@ const Unlimited = -1
 
 // Storage is the storage quota that applies to a mailbox, in KiB.
 type Storage struct {
-	Root        mbox.Extern // "" if no quota root applies
-	Own         bool        // the root is the mailbox itself, not one above it
-	Used, Limit int64       // Cyrus reports Used only together with a limit
+	Root        mbox.Extern   // "" if no quota root applies
+	Own         bool          // the root is the mailbox itself, not one above it
+	Used, Limit int64         // Cyrus reports Used only together with a limit
+	Messages    *MessageQuota // nil if the root does not limit their number
 
 	others []string // the root's other limits, as SETQUOTA takes them
 }
+
+// MessageQuota is a limit on the number of messages.
+type MessageQuota struct{ Used, Limit int64 }
 
 // Storage reads the storage quota of a mailbox.
 func (c *Client) Storage(ctx context.Context, name mbox.Name) (Storage, error) {
@@ -103,6 +107,9 @@ func parseStorage(text string) (Storage, error) {
 			return Storage{}, invalid
 		case strings.EqualFold(words[0], "STORAGE"):
 			s.Used, s.Limit = used, limit
+		case strings.EqualFold(words[0], "MESSAGE"):
+			s.Messages = &MessageQuota{used, limit}
+			fallthrough
 		default:
 			s.others = append(s.others, words[0], words[2])
 		}

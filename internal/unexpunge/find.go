@@ -1,8 +1,8 @@
 // Package unexpunge restores messages that Cyrus's delayed expunge has kept. It reads only index records, never mail.
 //
-// A message is its GUID, and counts as deleted only if none of the user's folders has it. Nothing is restored twice, without a
-// lock or a journal: the folder to which a message returns does not depend on the query, and Cyrus appends only if that folder
-// is still as it was when we saw that it lacks the message.
+// A message is its GUID, and counts as deleted only if none of the user's folders has it without the flag \Deleted. Nothing is
+// restored twice, without a lock or a journal: the folder to which a message returns does not depend on the query, and Cyrus
+// appends only if that folder is still as it was when we saw that it lacks the message.
 package unexpunge
 
 import (
@@ -33,7 +33,8 @@ type Query struct {
 	Since, Until time.Time            // of its last expunge; a zero time is no limit
 }
 
-func (q Query) covers(at time.Time) bool {
+// Covers reports whether a time is in the period.
+func (q Query) Covers(at time.Time) bool {
 	return !at.Before(q.Since.Truncate(time.Second)) && (q.Until.IsZero() || !at.After(q.Until))
 }
 
@@ -44,7 +45,10 @@ type folder struct {
 	messages []*message // those that return to it
 }
 
-// expunge is the removal of a message from one folder.
+// isDeleted includes a message that is only flagged, because many clients hide it.
+func isDeleted(r cyrusadmin.Record) bool { return r.Expunged() || slices.Contains(r.Flags, `\Deleted`) }
+
+// expunge is the removal of a message from one folder, or from the user's view of it.
 type expunge struct {
 	folder *folder
 	at     time.Time
@@ -72,7 +76,7 @@ type message struct {
 }
 
 func (m *message) observe(f *folder, r cyrusadmin.Record) {
-	if !r.Expunged() {
+	if !isDeleted(r) {
 		m.presentIn = f
 		return
 	}
@@ -102,7 +106,8 @@ func isTrash(f cyrusadmin.Folder) bool {
 // It reads one folder after another, so a message that is being moved can appear deleted. Apply only a plan that has the
 // Fingerprint of an earlier one.
 func Find(ctx context.Context, c *cyrusadmin.Client, q Query) (*Plan, error) {
-	p := &Plan{c: c, names: q.Folders, messages: make(map[string]*message), Present: make(map[mbox.Name]int)}
+	p := &Plan{c: c, names: q.Folders, messages: make(map[string]*message), arrivals: make(arrivals),
+		Present: make(map[mbox.Name]int), Flagged: make(map[mbox.Name]int)}
 	if err := p.readFolders(ctx, q.Folders); err != nil {
 		return nil, err
 	}
@@ -149,8 +154,9 @@ func (p *Plan) readFolders(ctx context.Context, names []mbox.Name) error {
 // findExpunged is a pass of its own, so that memory does not grow with the mail that the user still has.
 func (p *Plan) findExpunged(ctx context.Context, q Query) error {
 	err := p.eachRecord(ctx, func(_ *folder, r cyrusadmin.Record) {
-		if r.Expunged() && q.covers(r.Updated()) && len(p.messages) <= maxMessages {
+		if isDeleted(r) && q.Covers(r.Updated()) && len(p.messages) <= maxMessages {
 			p.messages[r.GUID] = new(message)
+			p.arrivals.watch(r)
 		}
 	})
 	if len(p.messages) > maxMessages {
@@ -162,6 +168,7 @@ func (p *Plan) findExpunged(ctx context.Context, q Query) error {
 func (p *Plan) followMessages(ctx context.Context, q Query) error {
 	memory := 0
 	err := p.eachRecord(ctx, func(f *folder, r cyrusadmin.Record) {
+		p.arrivals.observe(r)
 		m := p.messages[r.GUID]
 		if m == nil || memory > maxMemory {
 			return
@@ -169,7 +176,7 @@ func (p *Plan) followMessages(ctx context.Context, q Query) error {
 
 		before := m.record.Memory()
 		m.observe(f, r)
-		m.wanted = m.wanted || r.Expunged() && q.From(f.Name)
+		m.wanted = m.wanted || isDeleted(r) && q.From(f.Name)
 		memory += m.record.Memory() - before
 	})
 	if memory > maxMemory {
@@ -205,10 +212,12 @@ func (p *Plan) choose(q Query) {
 		case !m.wanted:
 		case m.presentIn != nil:
 			p.Present[m.presentIn.Name]++
-		case q.covers(m.last.at):
-			m.home.folder.messages = append(m.home.folder.messages, m)
-		default:
+		case !q.Covers(m.last.at):
 			p.Later++
+		case !m.record.Expunged(): // appending it would give that folder two copies
+			p.Flagged[m.home.folder.Name]++
+		default:
+			m.home.folder.messages = append(m.home.folder.messages, m)
 		}
 	}
 

@@ -13,6 +13,8 @@ import (
 type Plan struct {
 	// Present counts the messages that were only moved or are back already, by a folder that has them.
 	Present map[mbox.Name]int
+	// Flagged counts the messages that are still in the folder to which they would return, with the flag \Deleted.
+	Flagged map[mbox.Name]int
 	// Purged counts the messages that have no intact file.
 	Purged int
 	// Later counts the messages that left a folder in the period, and their last one after it.
@@ -23,6 +25,7 @@ type Plan struct {
 	names    []mbox.Name
 	c        *cyrusadmin.Client
 	folders  []*folder
+	arrivals arrivals
 	messages map[string]*message // by GUID
 	modSeq   uint64              // the highest of all folders, because JMAP clients keep one for the whole account
 }

@@ -64,7 +64,7 @@ func mayAlwaysWrite(mbox.Name) error { return nil }
 
 func TestMailboxUnexpunge(t *testing.T) {
 	t.Parallel()
-	users := []string{"jane", "kim", "lee", "max", "pat", "sam", "tom", "una"}
+	users := []string{"jane", "kim", "lee", "max", "pat", "sam", "tom", "una", "val", "wes"}
 	s := unexpungeSite{returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: users, NoPush: true})}}
 	for _, user := range users {
 		s.as(t, s.be1, "cyrus", "CREATE user."+user)
@@ -78,6 +78,8 @@ func TestMailboxUnexpunge(t *testing.T) {
 	t.Run("reused name and shared mailbox", s.testOwners)
 	t.Run("changed folder", s.testChangedFolder)
 	t.Run("later changes", s.testLaterChanges)
+	t.Run("hidden mail", s.testHiddenMail)
+	t.Run("uploaded again", s.testUploadedAgain)
 	t.Run("move", s.testMove)
 }
 
@@ -150,6 +152,8 @@ func (s unexpungeSite) testQuotaAndPurge(t *testing.T) {
 
 	s.as(t, s.be1, "cyrus", "SETQUOTA user.lee (STORAGE 1)")
 	s.refused(t, "raise the quota", "mailbox", "unexpunge", "lee", "--yes")
+	s.as(t, s.be1, "cyrus", "SETQUOTA user.lee (MESSAGE 1)")
+	s.refused(t, "1 of its quota of 1 message", "mailbox", "unexpunge", "lee", "--yes")
 	s.as(t, s.be1, "cyrus", "SETQUOTA user.lee (STORAGE 100 MESSAGE 9)")
 	wantIn(t, s.restore(t, 1, "lee"), "Only in a backup: 1 message")
 	s.wantMail(t, "lee", "INBOX", "kept")
@@ -264,6 +268,35 @@ func (s unexpungeSite) testLaterChanges(t *testing.T) {
 	if got := s.statusItem(t, s.be1, "una", "INBOX.Work", "HIGHESTMODSEQ"); got <= known {
 		t.Errorf("restored with the mod-sequence %d, but the account had %d", got, known)
 	}
+}
+
+func (s unexpungeSite) testHiddenMail(t *testing.T) {
+	s.as(t, s.be1, "val", "CREATE INBOX.Trash", "CREATE INBOX.Old")
+	s.put(t, s.be1, "val", "INBOX", "flagged")
+	s.as(t, s.be1, "val", "SELECT INBOX", `STORE 1 +FLAGS (\Deleted)`)
+	wantIn(t, s.restore(t, 0, "val"), `1 message flagged \Deleted but not expunged, in 1 folder (user.val)`)
+
+	s.as(t, s.be1, "val", "SELECT INBOX", "COPY 1 INBOX.Trash", "EXPUNGE")
+	s.restore(t, 1, "val")
+	s.restore(t, 0, "val")
+	s.wantMail(t, "val", "INBOX", "flagged")
+
+	s.put(t, s.be1, "val", "INBOX.Old", "filed")
+	s.as(t, s.be1, "val", "RENAME INBOX.Old INBOX.Trash.Old", "DELETE INBOX.Trash.Old")
+	wantIn(t, s.restore(t, 0, "val", "--until", "2099"), "murderctl mailbox undelete user.val.Trash.Old")
+	if notes := s.restore(t, 0, "val", "--only") + s.restore(t, 0, "val", "--until", "1h"); strings.Contains(notes, "undelete") {
+		t.Errorf("a folder outside the selection is named: %s", notes)
+	}
+}
+
+func (s unexpungeSite) testUploadedAgain(t *testing.T) {
+	upload := func(folder, text string) string { return fmt.Sprintf("APPEND %s {%d+}\r\n%s", folder, len(text), text) }
+	moved := mailuser.Message("moved", 500)
+	s.as(t, s.be1, "wes", "CREATE INBOX.Archive", upload("INBOX", moved), upload("INBOX", mailuser.Message("deleted", 900)),
+		upload("INBOX.Archive", "X-TUID: Ab3dEf6hIj9l\r\n"+moved))
+	s.empty(t, "wes", "INBOX")
+
+	s.refused(t, "may get 1 message twice", "mailbox", "unexpunge", "wes")
 }
 
 func (s unexpungeSite) testMove(t *testing.T) {

@@ -51,7 +51,11 @@ func (s *Service) unexpunge(ctx context.Context, req UnexpungeRequest) (Unexpung
 	if s.unexpunges.Add(1) > maxUnexpunges {
 		return UnexpungeReport{}, outcome.Refuse("%s is already working on %d restores: try again later", s.host.ID, maxUnexpunges)
 	}
-	root, query, err := s.unexpungeQuery(ctx, req)
+	d, err := s.latest(ctx)
+	if err != nil {
+		return UnexpungeReport{}, err
+	}
+	root, query, err := d.unexpungeQuery(ctx, req)
 	if err != nil {
 		return UnexpungeReport{}, err
 	}
@@ -64,6 +68,7 @@ func (s *Service) unexpunge(ctx context.Context, req UnexpungeRequest) (Unexpung
 	defer c.Close()
 
 	plan, err := report.plan(ctx, c, query)
+	report.Notes = append(report.Notes, d.deletedFolderNotes(root.Name, query)...)
 	switch {
 	case err != nil || !req.Apply:
 		return report, err
@@ -79,13 +84,9 @@ func (s *Service) unexpunge(ctx context.Context, req UnexpungeRequest) (Unexpung
 }
 
 // unexpungeQuery selects no deleted folders, which can be those of an earlier user of the name.
-func (s *Service) unexpungeQuery(ctx context.Context, req UnexpungeRequest) (root mbox.Entry, q unexpunge.Query, err error) {
+func (d directory) unexpungeQuery(ctx context.Context, req UnexpungeRequest) (root mbox.Entry, q unexpunge.Query, err error) {
 	if !req.Until.IsZero() && req.Until.Before(req.Since) {
 		return root, q, outcome.Refuse("the period ends before it begins: give an earlier time for \"since\"")
-	}
-	d, err := s.latest(ctx)
-	if err != nil {
-		return root, q, err
 	}
 	if root, err = d.find(req.Name, req.Shared); err != nil {
 		return root, q, err
@@ -162,14 +163,24 @@ func quotaObstacle(ctx context.Context, c *cyrusadmin.Client, folders []unexpung
 		if err != nil {
 			return "", err
 		}
-		quota.Used = max(quota.Used, after[quota.Root].Used) + int64((f.Bytes+1023)/1024)
+		if earlier, ok := after[quota.Root]; ok {
+			quota = earlier
+		}
+
+		quota.Used += int64((f.Bytes + 1023) / 1024)
+		if quota.Messages != nil {
+			quota.Messages.Used += int64(f.Messages)
+		}
 		after[quota.Root] = quota
 	}
 
+	const full = "%s would use %s of its quota of %s, and get no new mail: raise the quota, or restore fewer messages"
 	for _, root := range slices.Sorted(maps.Keys(after)) {
-		if q := after[root]; q.Limit != cyrusadmin.Unlimited && q.Used >= q.Limit {
-			return fmt.Sprintf("%s would use %s of its quota of %s, and get no new mail: raise the quota, or restore fewer messages",
-				root, FormatKiB(q.Used), FormatKiB(q.Limit)), nil
+		switch q := after[root]; {
+		case q.Limit != cyrusadmin.Unlimited && q.Used >= q.Limit:
+			return fmt.Sprintf(full, root, FormatKiB(q.Used), FormatKiB(q.Limit)), nil
+		case q.Messages != nil && q.Messages.Used >= q.Messages.Limit:
+			return fmt.Sprintf(full, root, admin.Number(int(q.Messages.Used)), admin.Count(int(q.Messages.Limit), "message")), nil
 		}
 	}
 	return "", nil
@@ -199,42 +210,6 @@ func (s *Service) applyUnexpunge(ctx context.Context, plan *unexpunge.Plan, r *U
 			Message: fmt.Sprintf("the restore on %s stopped after %s: %v", r.Server, admin.Count(r.Messages, "message"), err)}
 	}
 	return nil
-}
-
-func (r *UnexpungeReport) describe(plan *unexpunge.Plan, folders []unexpunge.Total) {
-	r.Folders, r.Messages, r.Notes = folders, 0, nil
-	for _, f := range folders {
-		r.Messages += f.Messages
-	}
-
-	const shown = 10
-	places := slices.Sorted(maps.Keys(plan.Present))
-	slices.SortStableFunc(places, func(a, b mbox.Name) int { return plan.Present[b] - plan.Present[a] })
-	for _, name := range places[:min(len(places), shown)] {
-		r.Notes = append(r.Notes, fmt.Sprintf("Skipped: %s that %s has now.", admin.Count(plan.Present[name], "message"), name))
-	}
-	if more := len(places) - shown; more > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("Skipped: further messages, which are in %s.", admin.Count(more, "other folder")))
-	}
-
-	if plan.Later > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("Skipped: %s moved in this period, but deleted after it. Extend the period to include them.",
-			admin.Count(plan.Later, "message")))
-	}
-	if isShared(r.Name) && r.Messages > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("WARNING: mail that was moved anywhere but to a subfolder on %s also returns, for all readers.", r.Server))
-	}
-	if len(plan.Expiring) > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("WARNING: cyr_expire deletes old mail again in and below %s. Move it, or remove the expire annotation.",
-			admin.CountNames(plan.Expiring, "folder")))
-	}
-
-	if plan.Purged > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("Only in a backup: %s that Cyrus has purged or cannot read.", admin.Count(plan.Purged, "message")))
-	}
-	if foundNothing := r.Messages == 0 && len(places) == 0 && plan.Later == 0; foundNothing || plan.Purged > 0 {
-		r.Notes = append(r.Notes, "Cyrus keeps deleted mail only with expunge_mode: delayed, and until cyr_expire -X purges it.")
-	}
 }
 
 func (r *UnexpungeReport) auditDetails() []string {
