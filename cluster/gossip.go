@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"errors"
 	"net"
 
 	"murder/cluster/peer/gossip"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 
@@ -35,14 +37,24 @@ func (n *Node) startGossip(e *engine, keys [][]byte) error {
 	if err != nil {
 		return err
 	}
+	peers := n.peerAddresses(e)
+	for rec := range n.State().Nodes {
+		if rec.Role != fsm.RoleCoordinator && rec.ID != n.cfg.NodeID {
+			peers = append(peers, rec.Address)
+		}
+	}
+
 	g, err := gossip.Open(gossip.Config{
 		Node: n.cfg.NodeID, Cluster: e.identity.ClusterID, Dir: n.cfg.DataDir, Listen: n.cfg.GossipListen, Host: host, Keys: keys,
 		About: gossip.About{Address: n.port.Advertise, Role: string(n.cfg.Role.Member()), MinCluster: minCluster, MaxCluster: maxCluster},
-		Wide:  n.cfg.Timing == "wan", Log: n.log, Tune: n.cfg.hooks.gossip,
+		Wide:  n.cfg.Timing == "wan", Log: n.log, Tune: n.cfg.hooks.gossip, Peers: peers,
 	}, registry{n.State, func() bool {
 		_, led := n.Leader()
 		return led && n.synced.Load()
 	}})
+	if errors.Is(err, gossip.ErrAlone) { // followLeader retries
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -51,6 +63,18 @@ func (n *Node) startGossip(e *engine, keys [][]byte) error {
 		g.Run(n.ctx)
 		g.Close(n.draining.Load())
 	})
+	return nil
+}
+
+// checkGossipAddress refuses the join of a node that the coordinators would keep reporting as unreachable.
+func (n *Node) checkGossipAddress(coordinators []string) error {
+	if n.cfg.GossipListen == "" {
+		return nil
+	}
+	host, _, _ := net.SplitHostPort(n.port.Advertise)
+	if _, err := gossip.OwnAddress(n.cfg.GossipListen, host, coordinators); err != nil && !errors.Is(err, gossip.ErrAlone) {
+		return outcome.Refuse("%v", err)
+	}
 	return nil
 }
 

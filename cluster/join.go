@@ -205,6 +205,9 @@ func (n *Node) Join(ctx context.Context, tokenLine string) error {
 	case t.Role != n.cfg.Role.Member():
 		return outcome.Refuse("the token is for the role %s, and node %s has the role %s: create a token for that role", t.Role, n.cfg.NodeID, n.cfg.Role)
 	}
+	if err := n.checkGossipAddress(t.Addresses); err != nil {
+		return err
+	}
 	key, keyPEM, err := identity.NewNodeKey()
 	if err != nil {
 		return err

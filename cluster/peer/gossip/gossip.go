@@ -6,6 +6,7 @@ package gossip
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log"
 	"log/slog"
@@ -32,9 +33,10 @@ const (
 // Config says who gossips, and where.
 type Config struct {
 	Node, Cluster string
-	Dir           string // of the node's data
-	Listen        string // UDP and TCP
-	Host          string // at which others reach it
+	Dir           string   // of the node's data
+	Listen        string   // UDP and TCP
+	Host          string   // at which others reach it
+	Peers         []string // the cluster addresses of the other members
 	About         About
 	Keys          [][]byte // the one in use first
 	Wide          bool     // the members are far from each other
@@ -83,7 +85,7 @@ type Gossip struct {
 	heard addresses         // where each member was last heard
 }
 
-// Open opens the gossip port.
+// Open opens the gossip port. After ErrAlone, call it again when there are peers.
 func Open(cfg Config, registry Registry) (*Gossip, error) {
 	host, port, err := splitPort(cfg.Listen)
 	if err != nil {
@@ -100,8 +102,12 @@ func Open(cfg Config, registry Registry) (*Gossip, error) {
 	}
 	c.Name, c.Label = cfg.Node, cfg.Cluster
 	c.BindAddr, c.BindPort = host, port
-	if ip, err := net.ResolveIPAddr("ip", cfg.Host); err == nil {
-		c.AdvertiseAddr = ip.String()
+	c.AdvertiseAddr, err = OwnAddress(cfg.Listen, cfg.Host, cfg.Peers)
+	if errors.Is(err, ErrAlone) {
+		return nil, err
+	}
+	if err != nil { // the node is a member already, and still hears the others
+		cfg.Log.Warn("other nodes will report this one as unreachable", "err", err)
 	}
 	c.AdvertisePort = port
 	if g.ring, err = memberlist.NewKeyring(cfg.Keys, cfg.Keys[0]); err != nil {
