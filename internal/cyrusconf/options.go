@@ -83,6 +83,13 @@ func (s Server) clusterOptions() []Option {
 	})
 }
 
+// ClientMechsOption limits the SASL mechanisms of all of Cyrus's own logins: for XFER, MUPDATE, replication and SMTP.
+const ClientMechsOption = "force_sasl_client_mech"
+
+// clientMechs need no Kerberos ticket. Cyrus tries only the strongest mechanism that is offered (backend.c, backend_authenticate).
+// PLAIN alone would expose the password on a connection without TLS.
+const clientMechs = "SCRAM-SHA-256 SCRAM-SHA-1 DIGEST-MD5 CRAM-MD5 EXTERNAL PLAIN LOGIN"
+
 func (s Server) accessOptions() []Option {
 	proxy, admin := s.proxy(), s.admin()
 	return slices.Concat([]Option{
@@ -91,6 +98,7 @@ func (s Server) accessOptions() []Option {
 		{Name: "lmtp_admins", Value: proxy.Name, Rule: AddToList}, // replaces admins for the service that is named lmtp
 		{Name: "proxy_authname", Value: admin.Name},               // XFER needs an administrator at the target
 	}, password("proxy_password", admin), []Option{
+		{Name: ClientMechsOption, Value: clientMechs, Rule: Default},
 		{Name: "allowallsubscribe", Value: "yes"}, // users subscribe to mailboxes on other backends
 		{Name: "allowusermoves", Value: "yes"},
 		// A new shared mailbox gets an empty ACL: an identifier without rights is ignored (mboxlist.c, mboxlist_create_acl).

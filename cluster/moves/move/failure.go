@@ -57,7 +57,8 @@ func (w *worker) explain(ctx context.Context, err error) error {
 	case strings.Contains(text, "not supported"):
 		return jobs.Permanent(fmt.Errorf("%s does not allow moves (%s): set allowusermoves: yes in its imapd.conf", w.From, text))
 	case strings.Contains(text, "unavailable"):
-		return fmt.Errorf("%s cannot connect to %s or log in there (%s): check its proxy_authname and proxy_password, and the network", w.From, w.To, text)
+		return fmt.Errorf("%s cannot connect to %s or log in there (%s): check its proxy_authname and proxy_password, and the network; "+
+			"if the target offers Kerberos, set force_sasl_client_mech as in docs/reference/backend-manual-setup.md#imapdconf", w.From, w.To, text)
 	case strings.Contains(text, "Bad protocol"), strings.Contains(text, "denied the operation"):
 		return fmt.Errorf("%s refuses the transfer (%s): check that it has the partition and disk space, and that its admins include the proxy_authname of %s; the logs of both name any folder that is at fault", w.To, text, w.From)
 	}

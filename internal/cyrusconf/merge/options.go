@@ -133,6 +133,8 @@ func (m *merger) mergeOption(in scope, w cyrusconf.Option) {
 	switch same := sameValue(w, have); {
 	case w.Rule == cyrusconf.AddToList:
 		m.grant(in, w)
+	case w.Name == cyrusconf.ClientMechsOption:
+		m.mergeClientMechs(in, w)
 	case o != nil && (same || w.Rule == cyrusconf.Default), o == nil && w.Implied:
 	case w.Name == "proxy_authname" && m.host.HasAccounts: // it belongs to proxy_password, which stays too
 	case w.Rule == cyrusconf.MustMatch && !same && m.host.HasMail && m.affectsNames(in, w.Name):

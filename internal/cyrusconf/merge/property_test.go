@@ -15,7 +15,7 @@ func randomSite(r *rand.Rand) (s site, kept []string) {
 	kept = []string{"# M\xfcller: {", "Quota_DB:\ttwoskip ", "web_admins: nobody", "#admins: old"}
 	options := slices.Clone(kept)
 	for _, o := range []string{"admins: a  b", "ProxyServers:p", "sync_log: off", "allowusermoves: 0", "client_timeout: 1m",
-		"proxy_password: old", "sasl_mech_list: LOGIN", "sasl_pwcheck_method: saslauthd", "altnamespace: true"} {
+		"proxy_password: old", "force_sasl_client_mech: GSSAPI", "sasl_mech_list: LOGIN", "sasl_pwcheck_method: saslauthd", "altnamespace: true"} {
 		options = append(options, pick("#", "", " ")+o, pick("#", "imap_", "Main_", "lmtp_")+o)
 	}
 

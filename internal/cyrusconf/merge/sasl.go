@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"murder/internal/cyrusconf"
 	"murder/internal/cyrusconf/syntax"
 )
 
@@ -98,5 +99,22 @@ func (m *merger) enableSASLDB(in scope) {
 	if o := m.lookup(in, "sasl_mech_list"); o != nil && !m.lists(in, "sasl_mech_list", "PLAIN") {
 		m.addWord(in, "sasl_mech_list", "PLAIN")
 		m.note("%s:%d: %s gains PLAIN for the cluster's logins. Other clients can then use it too.", o.File, o.Line, o.Key)
+	}
+}
+
+// mergeClientMechs lets Cyrus log in with the cluster's passwords, and keeps a site's own Kerberos between its backends.
+func (m *merger) mergeClientMechs(in scope, w cyrusconf.Option) {
+	listed := func(mech string) bool { return m.lists(in, w.Name, mech) }
+
+	switch o := m.lookup(in, w.Name); {
+	case o == nil && m.lookup(in, "proxy_password") == nil: // Cyrus may have a ticket instead
+	case o == nil:
+		m.set(in, w.Name, w.Value)
+		if m.member {
+			m.note("%s keeps Cyrus from using Kerberos at other servers. If Cyrus has a ticket for them, first add this line: %[1]s: GSSAPI %s", w.Name, w.Value)
+		}
+	case !slices.ContainsFunc([]string{"SCRAM-SHA-256", "SCRAM-SHA-1", "PLAIN"}, listed):
+		m.addWord(in, w.Name, "PLAIN")
+		m.note("%s:%d: %s gains PLAIN for the login at the agent. Cyrus still prefers a stronger mechanism where it is offered.", o.File, o.Line, o.Key)
 	}
 }

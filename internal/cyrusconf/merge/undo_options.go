@@ -20,6 +20,7 @@ var (
 // addedWords are what Merge adds to lists other than those of logins.
 var addedWords = map[string]string{
 	"sasl_pwcheck_method": "auxprop", "sasl_auxprop_plugin": "sasldb", "sasl_mech_list": "PLAIN", "sync_log_channels": `""`,
+	cyrusconf.ClientMechsOption: "PLAIN",
 }
 
 func named(o *syntax.Option, name string) bool {
@@ -116,8 +117,8 @@ func (u *undoer) withoutAccounts(o *syntax.Option, old string) string {
 // writtenByMerge reports whether an option has Merge's value, and can get its old one back without harm.
 func (u *undoer) writtenByMerge(o *syntax.Option, old string) bool {
 	for name, word := range addedWords {
-		if named(o, name) {
-			return old != "" && slices.Equal(without(wordsOf(o), word), syntax.Words(old))
+		if named(o, name) && old != "" {
+			return slices.Equal(without(wordsOf(o), word), syntax.Words(old))
 		}
 	}
 
