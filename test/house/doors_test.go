@@ -42,7 +42,7 @@ var doors = map[string]int{
 	"cluster/mailboxes/search":    4,
 	"cluster/service/timeline":    2,
 	"cluster/pairs/failover":      29,
-	"cluster/peer/gossip":         15,
+	"cluster/peer/gossip":         16,
 	"cluster/members/handover":    5,
 	"cluster/peer/identity":       68,
 	"cluster/members/isolation":   3,

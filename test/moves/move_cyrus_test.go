@@ -64,7 +64,8 @@ func startCyrusMoveSite(t *testing.T, coordinators int, conf []string, settings 
 func TestMove(t *testing.T) {
 	t.Parallel()
 	small := smallDisk(t, "16m")
-	s := startCyrusMoveSite(t, 1, []string{"partition-small: " + small}, "move.keep=0s")
+	const mechs = "sasl_mech_list: GSSAPI PLAIN SCRAM-SHA-256" // where the plugin is installed; no backend has a ticket
+	s := startCyrusMoveSite(t, 1, []string{"partition-small: " + small, mechs}, "move.keep=0s")
 	t.Run("one user", s.testOneUser)
 	t.Run("shared mailbox", s.testSharedMailbox)
 	t.Run("target is full", func(t *testing.T) { s.testTargetFull(t, small) })
