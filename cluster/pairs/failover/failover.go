@@ -11,6 +11,7 @@ package failover
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"murder/cluster/backends"
 	"murder/cluster/pairs/pairjob"
@@ -50,6 +51,8 @@ type Service struct {
 	waiters sync.Map // the *waiters of each backend
 	// closed has each replica's time for decide.Outage.ReplicaClosed. It outlasts a term, as the backend's spool tests do.
 	closed sync.Map
+
+	restart atomic.Pointer[plannedRestart] // on an agent
 }
 
 // Register adds the service to a node that is being opened.
@@ -58,6 +61,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	h.Register(service.Service{Name: "failover", Calls: []service.Call{
 		callReady.Handle(s.tryReplica),
 		callWaiting.Handle(s.serveWaiting),
+		callRestarting.Handle(s.restartTimeLeft),
 	}})
 	s.registerAuto()
 	s.registerDefaultSync()

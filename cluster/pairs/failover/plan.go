@@ -16,6 +16,7 @@ import (
 	"murder/cluster/pairs/supervisor"
 	"murder/cluster/peer/outcome"
 	"murder/fsm"
+	"murder/internal/mbox"
 )
 
 // failoverPlan has the facts that decide a failover, and those that only its description needs.
@@ -33,6 +34,12 @@ type failoverPlan struct {
 
 // planFailover serves an operator, and the leader if the request has an outage.
 func (s *Service) planFailover(ctx context.Context, req Request) (Report, error) {
+	if req.outage != nil {
+		if err := s.refuseDuringRestart(ctx, mbox.Server(req.Backend)); err != nil {
+			return Report{}, err
+		}
+	}
+
 	p, err := s.collect(ctx, req)
 	if err != nil {
 		return Report{}, err

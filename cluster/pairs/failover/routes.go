@@ -33,6 +33,8 @@ var (
 		Summary: "Plan or apply the dismissal of mail that a failover may have lost."})
 	TestFence = change(Change{Path: "/v1/backends/test-fence", Event: "powered off as a test",
 		Summary: "Plan or run failover.fence_exec for a server without users."})
+	ExpectRestart = admin.Endpoint[Restart, admin.None]{Method: "POST", Path: "/v1/backends/expect-restart", Access: admin.AccessAdmin,
+		Event: "given time to restart", Summary: "Suspend a backend's automatic failover for a limited time, while Cyrus restarts. On its agent."}
 )
 
 // Change is an endpoint that changes a pair.
@@ -101,5 +103,6 @@ func Routes(s *Service) []admin.Route {
 		SetSync.Handle(s.setSync),
 		Dismiss.Handle(s.dismiss),
 		TestFence.Handle(s.testFence),
+		ExpectRestart.Handle(s.expectRestart),
 	}
 }

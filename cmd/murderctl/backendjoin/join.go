@@ -71,6 +71,7 @@ type Join struct {
 	running   bool         // Cyrus
 	lag       supervisor.Lag
 	protected bool // its pair; unlike the lag, that is still known after an election
+	failsOver bool // automatically, if this server stops responding
 
 	// Where Cyrus is installed.
 	servicesDir, saslDir string
@@ -205,6 +206,7 @@ func (j *Join) inspectSite(ctx context.Context) (err error) {
 	}
 	pair, err := j.readPair(ctx)
 	j.lag, j.protected = *cmp.Or(pair.Lag, new(supervisor.Lag)), pair.Protected
+	j.failsOver = pair.AutoSeconds > 0 && j.Site.Primary == ""
 	return err
 }
 
@@ -244,7 +246,7 @@ func (j *Join) Plan() admin.Plan {
 	plan := admin.Plan{Command: "backend join", Subject: j.want.Name}
 	var text strings.Builder
 	text.WriteString(j.agentPlan.Diff() + j.cyrusPlan.Diff())
-	for _, note := range slices.Concat(j.notes(), j.hostNotes(), j.frontendNotes()) {
+	for _, note := range slices.Concat(j.notes(), j.hostNotes(), j.frontendNotes(), j.restartNotes()) {
 		fmt.Fprintf(&text, "\nNote: %s", note)
 	}
 

@@ -64,13 +64,17 @@ func (j *Join) startAgent(ctx context.Context) error {
 		}
 		if _, err := admin.JoinCluster.Call(ctx, j.o.Agent, admin.JoinRequest{Token: j.agentToken, Timeout: time.Minute}); err != nil {
 			return fmt.Errorf("the agent has not joined, so Cyrus was not changed: %w; check that this host's cluster ports "+
-				"(7401 and 7402 by default) are open, and cluster.advertise and node.id in the agent's murderd.toml", err)
+				"(7401 and 7402 by default) are open, its name in /etc/hosts, and cluster.advertise and node.id in the agent's murderd.toml", err)
 		}
 	}
 	return j.o.AwaitAgent(ctx)
 }
 
 func (j *Join) configureCyrus(ctx context.Context) error {
+	if err := j.suspendFailover(ctx, j.restartLimit()); err != nil {
+		return err
+	}
+
 	err := j.cyrusPlan.Apply()
 	if err == nil {
 		err = j.startCyrus(ctx)
@@ -82,6 +86,7 @@ func (j *Join) configureCyrus(ctx context.Context) error {
 		return j.rollBack(context.WithoutCancel(ctx), err)
 	}
 
+	j.resuspendFailover(ctx, noticeTime)
 	for _, backup := range j.cyrusPlan.Backups() {
 		j.say("  kept %s", backup)
 	}
@@ -100,15 +105,19 @@ func (j *Join) rollBack(ctx context.Context, cause error) error {
 		"or raise --start-timeout if Cyrus is only slow", cause, j.o.Unit)
 	wasRunning := j.running || j.cyrusPlan.Interrupted() // the interrupted run may have stopped it
 	if err := j.cyrusPlan.Restore(); err != nil {
+		j.resuspendFailover(ctx, 0)
 		return fmt.Errorf("%w\nRestoring the old files FAILED too: %w", cause, err)
 	}
 	if !wasRunning {
+		j.resuspendFailover(ctx, 0)
 		return errors.Join(cause, systemctl(ctx, "stop", j.o.Unit), errors.New("the old files are restored"))
 	}
 
+	j.resuspendFailover(ctx, j.restartLimit()) // it is left to expire, because the old files may have other ports
 	err := restart(ctx, j.o.Unit)
 	sleep.For(ctx, time.Second) // systemd does not wait for the master to read its files
 	if err != nil || !isActive(ctx, j.o.Unit) {
+		j.resuspendFailover(ctx, 0)
 		return fmt.Errorf("%w\nThe old files are restored, but Cyrus is DOWN: it does not start with them either", cause)
 	}
 	return fmt.Errorf("%w\nThe old files are restored, and Cyrus was restarted with them", cause)

@@ -34,16 +34,16 @@ func (j *Join) steps() (list []step) {
 	if j.running {
 		restart = "restart Cyrus, which closes its connections"
 	}
-	joins, changes := j.cluster != nil, !j.cyrusPlan.Empty() || j.cyrusPlan.Interrupted()
+	joins := j.cluster != nil
 
 	add(joins, j.register, fmt.Sprintf("Register %s as %s, which uses up the token", j.want.Name, role))
 	if j.o.Print {
-		add(joins || changes, nil, "Print the files and the remaining commands, with their passwords")
+		add(j.restarts(), nil, "Print the files and the remaining commands, with their passwords")
 		return list
 	}
 	add(joins, j.startAgent, "Start the agent, and join it to the cluster")
 	add(!j.host.HasAccounts, j.createAccounts, "Set the passwords of "+strings.Join(j.clusterLogins(), " and ")+" in sasldb")
-	add(joins || changes || !j.running, j.configureCyrus, "Write Cyrus's files, and "+restart)
+	add(j.restarts() || !j.running, j.configureCyrus, "Write Cyrus's files, and "+restart)
 
 	wait := "Wait until the frontends can use the server"
 	if j.host.HasMail && j.Site.Primary == "" {
@@ -53,6 +53,11 @@ func (j *Join) steps() (list []step) {
 	add(j.rejoins(), j.awaitRejoin, "Wait until the cluster has copied the mail of "+string(j.Site.Primary))
 	add(j.needsCopy(), j.copyMail, "Copy the existing mail to "+string(j.Site.Replica))
 	return list
+}
+
+// restarts reports whether Cyrus gets new files or a new password.
+func (j *Join) restarts() bool {
+	return j.cluster != nil || !j.cyrusPlan.Empty() || j.cyrusPlan.Interrupted()
 }
 
 // Apply carries out the plan.
