@@ -33,7 +33,7 @@ var doors = map[string]int{
 	"cluster/operator/debug":      4,
 	"cluster/migration/cutover":   11,
 	"cluster/backends/grants":     7,
-	"cluster/backends/health":     24,
+	"cluster/backends/health":     25,
 	"cluster/moves/drain":         12,
 	"cluster/backends/enroll":     15,
 	"cluster/members/election":    4,
@@ -89,8 +89,8 @@ var doors = map[string]int{
 	"cluster/pairs/pairoptions":   5,
 	"cluster/pairs/replication":   39,
 
-	"cluster/pairs/failover/decide": 50,
-	"cluster/pairs/pairjob":         27,
+	"cluster/pairs/failover/decide": 51,
+	"cluster/pairs/pairjob":         28,
 	"cluster/pairs/recovery":        8,
 }
 

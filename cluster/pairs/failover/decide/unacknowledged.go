@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"murder/cluster/consensus/lineage"
@@ -49,8 +48,11 @@ func (s *Records) DropUnacknowledged(h lineage.History, doubted []string, certai
 // trustFolders keeps an owner's folders as the replica has them, if the history cannot identify one. Each then has its acknowledged
 // name and mail. The takeover limits their ACLs to the replica's.
 func (d Draft) trustFolders() {
-	trusted := map[mbox.Name]bool{}
-	lacking := sync.OnceValue(func() []mbox.Entry { return SortRecords(d.v, d.backend, d.Has).Lacking })
+	if len(d.Aside) == 0 {
+		return
+	}
+
+	trusted, lacking := map[mbox.Name]bool{}, SortRecords(d.v, d.backend, d.Has).Lacking
 	isUnreported := func(name mbox.Name) bool { return formerName(d.v, d.history, name, lacking) != "" }
 	for name, at := range d.Aside {
 		if _, reused := d.v.Reuse(ownerOf(name)); !name.IsInbox() && !reused && (at.IsZero() && d.history.Changed[name] || isUnreported(name)) {
@@ -74,12 +76,12 @@ func ownerOf(name mbox.Name) mbox.Name {
 
 // formerName returns the lacking folder that a user's folder on the replica may have been, if the map has never heard of that one.
 // Cyrus commits a rename or deletion before it tells the map (mboxlist.c, mboxlist_renamemailbox), and a lane can outlive it.
-func formerName(v *fsm.View, h lineage.History, name mbox.Name, lacking func() []mbox.Entry) mbox.Name {
+func formerName(v *fsm.View, h lineage.History, name mbox.Name, lacking []mbox.Entry) mbox.Name {
 	if _, mapped := v.Get(name); mapped || h.Last[name] != nil || ownerOf(name) == "" {
 		return ""
 	}
 
-	own := slices.DeleteFunc(slices.Clone(lacking()), func(e mbox.Entry) bool { return ownerOf(e.Name) != ownerOf(name) })
+	own := slices.DeleteFunc(slices.Clone(lacking), func(e mbox.Entry) bool { return ownerOf(e.Name) != ownerOf(name) })
 	if len(own) != 1 || own[0].Missing || own[0].Name.IsInbox() {
 		return ""
 	}
@@ -106,7 +108,7 @@ func (s *Records) FollowReplica(v *fsm.View, h lineage.History, backend mbox.Ser
 		if !v.InDeletedTree(name) {
 			s.Adopted = append(s.Adopted, name)
 		}
-		former := formerName(v, h, name, func() []mbox.Entry { return s.Lacking })
+		former := formerName(v, h, name, s.Lacking)
 		if i := slices.IndexFunc(s.Lacking, func(e mbox.Entry) bool { return e.Name == former }); i >= 0 {
 			s.Dropped = append(s.Dropped, s.Lacking[i])
 			s.Lacking = slices.Delete(s.Lacking, i, i+1)
