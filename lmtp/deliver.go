@@ -283,6 +283,7 @@ func (d *delivery) absent(rc *recipient, server mbox.Server) {
 
 func (s *Server) alertAbsent(log *slog.Logger, rc *recipient, server mbox.Server, now Status) {
 	s.metrics.alerts.WithLabelValues("not_at_backend").Inc()
+	s.cfg.Backends.SpoolFailed(server, "", "") // it may have lost all its mailboxes
 	log.Error("mailbox is not where the map says", "mailbox", string(rc.route.Name), "backend", string(server), "status", now.String())
 }
 

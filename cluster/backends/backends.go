@@ -96,7 +96,7 @@ func (r *Registry) healthConfig() health.Config {
 		InUse:         func() []mbox.Server { return r.Names(InUse) },
 		Listed:        func() []mbox.Server { return r.Names(InUse | Registered) },
 		AdminSettings: admin.Settings,
-		DialAdmin:     admin.Dial,
+		DialAdmin:     r.Admin(ReachFenced).Dial, // a failover repeats the test after its fence
 		Administered: func() []mbox.Server {
 			if admin.Authname() == "" {
 				return nil

@@ -53,10 +53,12 @@ func (f *finder) missing(v *fsm.View) {
 					admin.Run(admin.Suggest("backend return", server)), forget.When("if its disks are lost")),
 				"has failed over, and its replica lacked %s (%s): their mail is deferred", admin.Count(len(missing[server]), "mailbox"), names)
 		} else {
-			f.problem("missing", string(server),
-				admin.Diagnose("absent", string(server)+" lacks some of its mailboxes",
-					admin.Do("mount or restore its data").See("docs/runbooks/conflicts.md#missing-mailboxes"),
-					resync(server), forget.When("if the mailboxes are gone")),
+			steps := []admin.Step{admin.Do("mount or restore its data").See("docs/runbooks/conflicts.md#missing-mailboxes"),
+				resync(server), forget.When("if the mailboxes are gone")}
+			if v.Pair(server).State == fsm.PairActive && len(missing[server]) == records {
+				steps = slices.Insert(steps, 0, admin.Run(admin.Suggest("backend fail-over", server)).When("if its replica has them, and you have stopped Cyrus"))
+			}
+			f.problem("missing", string(server), admin.Diagnose("absent", string(server)+" lacks some of its mailboxes", steps...),
 				"lacks %d of its %s (%s): %s", len(missing[server]), admin.Count(records, "mailbox"), names, effect)
 		}
 		f.list[len(f.list)-1].Mailboxes = len(missing[server])

@@ -14,6 +14,8 @@ import (
 const (
 	// quietAfter is how long a service may be silent while a caller waits, before a probe connects to it.
 	quietAfter = time.Second
+	// lateAfter is how long a caller waits before the server's spool is tested.
+	lateAfter = 3 * time.Second
 	// probeWait is how long the probe's greeting may take. A server that is known to greet slowly gets twice its usual time.
 	probeWait = 1500 * time.Millisecond
 	// lmtpGrace replaces probeWait for LMTP while the server's IMAP responds. After a reload, a busy server has to restart
@@ -167,6 +169,9 @@ func (m *monitor) check() {
 	oldest := now
 	for w := range m.waiters {
 		oldest = min(oldest, w.since)
+	}
+	if now-oldest >= lateAfter { // hung storage leaves the greeting intact
+		m.srv.spool.add("", "")
 	}
 	silentSince := max(oldest, time.Duration(m.heard.Load()))
 	due := silentSince + quietAfter

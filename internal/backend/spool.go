@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"sync"
@@ -36,20 +37,24 @@ func IsSpoolError(reply string) bool {
 }
 
 // SpoolFailed records a reply for which IsSpoolError holds. user is empty if the reply should only cause a test.
+// The reply is empty too for any other suspicion.
 func (s *Set) SpoolFailed(name mbox.Server, user mbox.UserID, reply string) {
 	_, srv := s.use(name)
-	e := &srv.spool
+	srv.spool.add(user, reply)
+}
+
+func (e *spoolErrors) add(user mbox.UserID, reply string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
 	if time.Since(e.At) >= SpoolErrorsFresh {
-		e.SeveralUsers, e.user = false, ""
+		e.Reply, e.SeveralUsers, e.user = "", false, ""
 	}
 	if user != "" {
 		e.SeveralUsers = e.SeveralUsers || e.user != "" && e.user != user
 		e.user = user
 	}
-	e.Reply, e.At = fmt.Sprintf("%.200s", reply), time.Now()
+	e.Reply, e.At = fmt.Sprintf("%.200s", cmp.Or(reply, e.Reply)), time.Now()
 }
 
 // Stored records that the backend has stored a message.

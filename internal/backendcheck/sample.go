@@ -17,7 +17,7 @@ const sampleSize = 12
 type Sample map[string][]mbox.Name
 
 // NewSample chooses at random, so that the loss of one directory does not look like that of the partition. It prefers
-// inboxes, so that no user can fill it with folders.
+// inboxes, so that no user can fill it with folders. Missing mailboxes count only if all are missing.
 func NewSample(ns mbox.Namespace, server mbox.Server, mailboxes iter.Seq[mbox.Entry]) Sample {
 	seed := maphash.MakeSeed()
 	rank := func(name mbox.Name) uint64 {
@@ -29,11 +29,15 @@ func NewSample(ns mbox.Namespace, server mbox.Server, mailboxes iter.Seq[mbox.En
 	}
 	byRank := func(name mbox.Name, r uint64) int { return cmp.Compare(rank(name), r) }
 
-	sample := Sample{}
+	present, missing := Sample{}, Sample{}
 	for e := range mailboxes {
 		at, partition := e.Location.Split()
-		if at != server || e.State != mbox.Active || e.Missing {
+		if at != server || e.State != mbox.Active {
 			continue
+		}
+		sample := present
+		if e.Missing {
+			sample = missing
 		}
 		names := sample[partition]
 		i, _ := slices.BinarySearchFunc(names, rank(e.Name), byRank)
@@ -41,6 +45,11 @@ func NewSample(ns mbox.Namespace, server mbox.Server, mailboxes iter.Seq[mbox.En
 			names = slices.Insert(names, i, e.Name)
 			sample[partition] = names[:min(len(names), sampleSize)]
 		}
+	}
+
+	sample := present
+	if len(present) == 0 {
+		sample = missing
 	}
 
 	// RENAME stores a location without a partition (Cyrus: mboxlist.c, mboxlist_renamemailbox). Such mailboxes are no partition.

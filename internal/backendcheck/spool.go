@@ -25,6 +25,8 @@ const (
 	PartitionFull     PartitionState = "full"      // mailboxes open, but no file can be written
 	PartitionReadOnly PartitionState = "read-only" // mailboxes open only for reading, so SELECT fails
 	PartitionLost     PartitionState = "lost"      // no mailbox opens
+	PartitionHung     PartitionState = "hung"      // opening a mailbox or writing a file does not end
+	PartitionUnlisted PartitionState = "unlisted"  // a backend lists none of the sampled mailboxes, on any partition
 )
 
 // partitionFaults are in the order of their severity.
@@ -32,6 +34,10 @@ var partitionFaults = []struct {
 	state          PartitionState
 	reason, advice string
 }{
+	{PartitionUnlisted, "it lists none of its sampled mailboxes on partition %s",
+		"check that configdirectory is mounted, and that its mailboxes.db has the mailboxes of partition %s"},
+	{PartitionHung, "its mailboxes on partition %s hang",
+		"look for hung storage below partition %s (dmesg), and for processes that hold Cyrus's locks (lslocks)"},
 	{PartitionLost, "it opens no sampled mailbox on partition %s",
 		"mount partition %s or restore its files, and check that Cyrus may read it"},
 	{PartitionReadOnly, "its mailboxes on partition %s are read-only",
@@ -62,10 +68,24 @@ func (s Spool) In(states ...PartitionState) (names []string) {
 }
 
 // Faulty returns the partitions that cannot store mail.
-func (s Spool) Faulty() []string { return s.In(PartitionLost, PartitionReadOnly, PartitionFull) }
+func (s Spool) Faulty() []string { return append(s.Unopenable(), s.In(PartitionFull)...) }
 
 // Unopenable returns the partitions on which users cannot select a mailbox either.
-func (s Spool) Unopenable() []string { return s.In(PartitionLost, PartitionReadOnly) }
+func (s Spool) Unopenable() []string {
+	return s.In(PartitionUnlisted, PartitionHung, PartitionLost, PartitionReadOnly)
+}
+
+// OfBackend judges a server that must have the whole sample, unlike a replica. One absent mailbox is left to reconciliation.
+func (s Spool) OfBackend(sample Sample) Spool {
+	unlisted := make(Spool, len(s))
+	for i, p := range s {
+		unlisted[i] = Partition{Name: p.Name, State: PartitionUnlisted, Failed: len(sample[p.Name])}
+	}
+	if len(s.In(PartitionUntested)) < len(s) || !unlisted.OpensNothing() {
+		return s
+	}
+	return unlisted
+}
 
 // Failing reports whether any partition is faulty.
 func (s Spool) Failing() bool { return len(s.Faulty()) > 0 }

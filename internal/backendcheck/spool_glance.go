@@ -12,7 +12,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// openLimit ends the wait for a mailbox that is locked, which is no fault.
+// openLimit ends the wait for a mailbox. It may only be locked, which a test of the spool then shows.
 const openLimit = 2 * time.Second
 
 // probeName returns a mailbox's name for probeUser, who is in no domain (Cyrus: global.c, canonify_userid).
@@ -47,6 +47,9 @@ func (t Target) openSample(ctx context.Context, c *imapclient.Conn) {
 			owner, _ := t.Namespace.Owner(name)
 			t.SpoolFailed(owner, reply)
 		}
+	}
+	if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) && len(t.Sample) > 0 {
+		t.SpoolFailed("", "")
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"murder/internal/mbox"
 )
 
-// A storage error in a frontend's traffic or routine login is only a suspicion, because a corrupt mailbox causes the same
-// reply. The frontend has the leader test the spool (spool_tester.go), and repeats that until it works.
+// A storage error or a late reply in a frontend's traffic or routine login is only a suspicion, because one mailbox can cause
+// that. The frontend has the leader test the spool (spool_tester.go), and repeats that until it works.
 
 var (
 	callTestSpool   = service.Method[spoolRequest, backendcheck.Spool]{Name: "backend-test-spool", Access: service.Frontends} // a frontend to the leader
@@ -24,7 +24,7 @@ const (
 	// spoolRetest is the least time between the tests that frontends cause, however many they are.
 	spoolRetest = 3 * time.Second
 	// spoolTestLimit includes the administrator's login.
-	spoolTestLimit = 2 * backend.LoginLimit
+	spoolTestLimit = backend.LoginLimit + backendcheck.SpoolTestLimit + time.Second
 )
 
 // spools is what a node knows about the backends' spools.
@@ -56,7 +56,7 @@ type spoolReport struct {
 
 func (m *Monitor) registerSpools() {
 	m.spools.known = Probe[mbox.Server, *backend.Set, spoolKnowledge]{Every: watchEvery, Lock: &m.spools.mu,
-		Targets: m.watchedSpools, Due: spoolDue, Run: m.requestSpoolTest}
+		Targets: m.watchedSpools, Due: m.spoolDue, Run: m.requestSpoolTest}
 	m.spools.known.Register(m)
 	m.spools.testers = make(map[mbox.Server]*spoolTester)
 	m.spools.samples = make(map[mbox.Server]cachedSample)
@@ -80,9 +80,13 @@ func (k spoolKnowledge) due(now, requested, lastError time.Time) bool {
 	return k.failing(now) || !lastError.IsZero() && (k.untested || requested.Before(lastError.Add(spoolRetest)))
 }
 
-// spoolDue requests no test without storage errors.
-func spoolDue(server mbox.Server, set *backend.Set, s *Slot[spoolKnowledge]) bool {
-	return s.State.due(time.Now(), s.Began, set.SpoolErrors(server).At) && !set.Broken(server, backend.IMAP)
+// spoolDue requests no test without a suspicion. No client reaches a backend whose mailboxes are all missing.
+func (m *Monitor) spoolDue(server mbox.Server, set *backend.Set, s *Slot[spoolKnowledge]) bool {
+	suspected := set.SpoolErrors(server).At
+	if count := m.host.State().Server(server); count.Missing > 1 && count.Missing == count.Active {
+		suspected = time.Now()
+	}
+	return s.State.due(time.Now(), s.Began, suspected) && !set.Broken(server, backend.IMAP)
 }
 
 func (m *Monitor) watchedSpools() map[mbox.Server]*backend.Set {
@@ -109,6 +113,15 @@ func (m *Monitor) requestSpoolTest(ctx context.Context, server mbox.Server, set 
 	if err == nil {
 		s.State.spool, s.State.received = spool, time.Now()
 	}
+}
+
+// OpensNothing reports whether the leader finds that a server opens no mailbox. It is false if there is no result.
+func (m *Monitor) OpensNothing(ctx context.Context, server mbox.Server) bool {
+	ctx, cancel := context.WithTimeout(ctx, spoolTestLimit)
+	defer cancel()
+
+	spool, err := callTestSpool.Leader(ctx, m.host, spoolRequest{Server: server})
+	return err == nil && spool.OpensNothing()
 }
 
 func (m *Monitor) spoolTested(_ context.Context, _ identity.Member, r spoolReport) (service.None, error) {

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"murder/cluster/peer/identity"
+	"murder/fsm"
 	"murder/internal/backendcheck"
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -51,6 +53,7 @@ func (t SpoolTest) after(previous SpoolTest) SpoolTest {
 
 // spoolTester runs one test of a server at a time.
 type spoolTester struct {
+	backendcheck.SpoolTester
 	last    SpoolTest
 	reply   string        // that a client has got during the current fault
 	running chan struct{} // closed when the test ends; nil if none runs
@@ -128,6 +131,7 @@ func (m *Monitor) startSpoolTest(server mbox.Server, fresh func(SpoolTest) bool)
 	t := m.spools.testers[server]
 	if t == nil {
 		t = new(spoolTester)
+		t.Go, t.Dial = m.host.Go, func(ctx context.Context) (*cyrusadmin.Client, error) { return m.cfg.DialAdmin(ctx, server) }
 		m.spools.testers[server] = t
 	}
 
@@ -145,7 +149,7 @@ func (m *Monitor) runSpoolTest(ctx context.Context, server mbox.Server, t *spool
 	ctx, cancel := context.WithTimeout(ctx, spoolTestLimit)
 	defer cancel()
 	test := SpoolTest{began: time.Now()}
-	test.Spool, test.err = m.testAsAdmin(ctx, server)
+	test.Spool, test.err = m.testAsAdmin(ctx, server, t)
 	test.ended = time.Now()
 
 	m.spools.mu.Lock()
@@ -166,13 +170,30 @@ func (m *Monitor) runSpoolTest(ctx context.Context, server mbox.Server, t *spool
 	callSpoolTested.AskAll(ctx, m.host, spoolReport{server, test.Spool}) // a frontend that misses it has its own traffic
 }
 
-func (m *Monitor) testAsAdmin(ctx context.Context, server mbox.Server) (backendcheck.Spool, error) {
-	c, err := m.cfg.DialAdmin(ctx, server)
+func (m *Monitor) testAsAdmin(ctx context.Context, server mbox.Server, t *spoolTester) (backendcheck.Spool, error) {
+	c, err := t.Dial(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	return backendcheck.TestSpool(ctx, c, m.Sample(c.Namespace(), server))
+	sample := m.Sample(c.Namespace(), server)
+	spool, err := t.Test(ctx, c, sample)
+	if v := m.host.State(); err == nil && v.Pair(server).Primary() == "" && holdsAll(v, server, sample) {
+		spool = spool.OfBackend(sample)
+	}
+	return spool, err
+}
+
+// holdsAll reports whether none of a sample's mailboxes has been deleted or moved since it was chosen.
+func holdsAll(v *fsm.View, server mbox.Server, sample backendcheck.Sample) bool {
+	for _, names := range sample {
+		for _, name := range names {
+			if e, _ := v.Get(name); e.State != mbox.Active || e.Location.Server() != server {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 type cachedSample struct {
@@ -192,7 +213,7 @@ func (m *Monitor) Sample(ns mbox.Namespace, server mbox.Server) backendcheck.Sam
 	cached := m.spools.samples[holder]
 	m.spools.mu.Unlock()
 	began := time.Now()
-	if began.Before(cached.expires) {
+	if began.Before(cached.expires) && holdsAll(v, holder, cached.sample) {
 		return cached.sample
 	}
 

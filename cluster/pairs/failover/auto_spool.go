@@ -28,7 +28,8 @@ func (a *autopilot) closedSpool(ctx context.Context) (test health.SpoolTest, clo
 
 // lastClosed records a test of the replica, and returns when such a test last found a partition on which no mailbox opens.
 func (a *autopilot) lastClosed(spool backendcheck.Spool) time.Time {
-	if len(spool.Unopenable()) > 0 {
+	hasNone := len(spool) > 0 && len(spool.In(backendcheck.PartitionUntested)) == len(spool)
+	if len(spool.Unopenable()) > 0 || hasNone {
 		a.closed.Store(a.Replica, a.host.Now())
 	}
 
@@ -41,14 +42,8 @@ func (a *autopilot) lastClosed(spool backendcheck.Spool) time.Time {
 func (s *Service) opensNothing(ctx context.Context, backend mbox.Server) bool {
 	ctx, cancel := context.WithTimeout(ctx, decide.DecisionLife/2)
 	defer cancel()
-	c, err := s.admin.Dial(ctx, backend)
-	if err != nil {
-		return false
-	}
-	defer c.Close()
-
-	spool, err := backendcheck.TestSpool(ctx, c, s.cfg.Backends.Health.Sample(c.Namespace(), backend))
-	return err == nil && spool.OpensNothing()
+	test, err := s.cfg.Backends.Health.TestSpool(ctx, backend)
+	return err == nil && test.OpensNothing()
 }
 
 // whyUnusable says why users could not write on a replica, or is empty. With readonly or replicaonly it replicates as usual,

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,6 +25,7 @@ import (
 	clusterservice "murder/cluster/service"
 	"murder/cluster/service/jobs"
 	"murder/internal/backend"
+	"murder/internal/mbox"
 	"murder/internal/placement"
 )
 
@@ -69,7 +71,10 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 }
 
 func (d *daemon) syncrepConfig(registry *backends.Registry) syncrep.Config {
-	cfg := syncrep.Config{Barrier: d.relay.Barrier, Responds: registry.Responds, Unrouted: d.lacksProxyTransport,
+	works := func(ctx context.Context, server mbox.Server) bool {
+		return registry.Responds(ctx, server) && !registry.Health.OpensNothing(ctx, server)
+	}
+	cfg := syncrep.Config{Barrier: d.relay.Barrier, Responds: works, Unrouted: d.lacksProxyTransport,
 		Pairs: &d.pairs, Monitor: &d.monitor, DataDir: d.cfg.Node.DataDir}
 	if d.cfg.Serves() {
 		cfg.Recent = &d.userStatus.Recent
