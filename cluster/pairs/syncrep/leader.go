@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"murder/cluster/admin"
@@ -39,6 +40,9 @@ type pairWatch struct {
 	unsealed   bool                   // the witness has had no seal since the backend was last fenced; only guard uses it
 	copyFailed time.Time              // when copyWhileOut last did; only keepRejoining uses it
 
+	witnessTested time.Time // only guard uses it
+	witnessFault  atomic.Pointer[witnessFault]
+
 	// Service.mu guards the rest.
 	times     testTimes
 	rejoins   int // in a row, without a steady time in between
@@ -48,6 +52,7 @@ type pairWatch struct {
 
 func (s *Service) watch(a *supervisor.Assignment) *pairWatch {
 	w := &pairWatch{Service: s, Assignment: a}
+	w.witnessFault.Store(new(witnessFault))
 	if a.Replica != "" {
 		w.inspector = s.cfg.Monitor.Inspect(a.Backend, a.Replica)
 		// A step down does not wait for a replica that hangs.
@@ -80,6 +85,7 @@ func (w *pairWatch) guard(ctx context.Context) {
 		}
 		w.unsealed = w.unsealed && record.Seal == 0 && record.Status == fsm.ProtectionIn
 		if record.Seal == 0 {
+			w.testWitness(ctx, record)
 			w.updateRules(ctx, record)
 		}
 		if w.Replica == "" {
@@ -139,7 +145,7 @@ func (w *pairWatch) updateRules(ctx context.Context, record fsm.Protection) {
 
 func (w *pairWatch) wantedRules(record fsm.Protection) fsm.ChangeProtection {
 	v := w.host.State()
-	c := fsm.ChangeProtection{Backend: w.Backend, Step: fsm.ProtectionSetRules, Replica: w.Replica, Witness: chooseWitness(v, record),
+	c := fsm.ChangeProtection{Backend: w.Backend, Step: fsm.ProtectionSetRules, Replica: w.Replica, Witness: w.usableWitness(v, record),
 		Strict: v.SyncMode(w.Backend) == fsm.SyncRequire || failsOverAutomatically(v, w.Backend)}
 
 	// Another witness needs another round, which a dead backend could not complete.
@@ -162,6 +168,7 @@ func failsOverAutomatically(v *fsm.View, backend mbox.Server) bool {
 func (w *pairWatch) review(ctx context.Context, inRaft fsm.Protection) (fsm.Protection, error) {
 	p := w.pair(w.Backend)
 	record, noWitness := p.combined(ctx, inRaft)
+	noWitness = cmp.Or(noWitness, w.witnessError(inRaft))
 	if record.Status == fsm.ProtectionIn {
 		if fault := w.inspector.Fault(ctx); fault != nil && ctx.Err() == nil {
 			record.Status, record.Cause = fsm.ProtectionOut, fault.Error()

@@ -40,7 +40,7 @@ var (
 type Config struct {
 	// Barrier returns nil when the replica has what the backend had stored before the call. It has a time limit of its own.
 	Barrier func(context.Context, mbox.Server, []mbox.Stored) error
-	// Responds tests whether a backend is running now.
+	// Responds tests whether a backend is running now, and opens mailboxes.
 	Responds func(context.Context, mbox.Server) bool
 	// Unrouted reports whether an MTA asks this node for routes, and cannot be given one through a frontend.
 	Unrouted func() bool
@@ -91,6 +91,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 			callAccount.Handle(s.ownAccount),
 			callJudge.Handle(s.serveJudge),
 			callWitness.Handle(s.serveWitness),
+			callWitnessTest.Handle(s.serveWitnessTest),
 		}})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"murder/cluster/admin"
@@ -88,7 +89,7 @@ func (s *Service) findings() (list []admin.Finding) {
 	if s.cfg.Pairs.Leads() {
 		list = lossFindings(s.host.State())
 		for w := range s.watches.All {
-			list = append(list, w.findings()...)
+			list = slices.Concat(list, w.findings(), w.witnessFindings())
 			if needsBarriers(s.host.State(), w.Backend) {
 				list = append(list, w.times.findings(w.Backend, w.Replica)...)
 			}
