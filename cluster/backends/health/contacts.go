@@ -100,6 +100,29 @@ func (w *watched) contact(states []backend.State) (c Contact, tried bool) {
 	return Contact{Reached: true, For: time.Since(w.reachedSince)}, true
 }
 
+// countPairs tells the leader, through the heartbeats, how many servers of pairs this coordinator reaches.
+func (m *Monitor) countPairs() {
+	set, probed, _ := m.targets()
+	v, count := m.host.State(), new(pairCount)
+
+	m.watcher.mu.Lock()
+	defer m.watcher.mu.Unlock()
+	for _, server := range probed {
+		if pair := v.Pair(server); pair.State != fsm.PairActive && pair.State != fsm.PairReplica {
+			continue
+		}
+		switch c, tried := m.watcher.of(server).contact(set.State(server)); {
+		case c.Reached:
+			count.reached++
+		case tried:
+			count.unreached++
+		}
+	}
+	m.pairCount.Store(count)
+}
+
+type pairCount struct{ reached, unreached uint64 }
+
 // watchPairs has a coordinator that is no frontend probe the backends that can fail over, and their replicas.
 func (m *Monitor) watchPairs() {
 	if m.cfg.Set() != nil || len(m.cfg.Administered()) == 0 {

@@ -49,6 +49,7 @@ type Monitor struct {
 	host      *service.Host
 	cfg       Config
 	probesOff atomic.Bool
+	pairCount atomic.Pointer[pairCount]
 	tasks     []task
 
 	watcher     watcher
@@ -76,6 +77,11 @@ func New(h *service.Host, cfg Config) *Monitor {
 	})
 
 	m.tasks = append(m.tasks, task{probeEvery, func() { m.watcher.roster.Store(m.currentRoster()) }}, task{probeEvery, m.watchPairs})
+	if h.Role == identity.Coordinator {
+		m.pairCount.Store(new(pairCount))
+		m.tasks = append(m.tasks, task{probeEvery, m.countPairs})
+		h.PairsReached = func() (reached, unreached uint64) { c := m.pairCount.Load(); return c.reached, c.unreached }
+	}
 	m.registerServiceProbes()
 	m.registerInspections()
 	m.registerSpools()

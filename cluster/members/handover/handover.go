@@ -1,5 +1,5 @@
-// Package handover moves leadership away from a coordinator that slows the cluster down: a tie-breaker, or one with a slow disk.
-// It uses Raft's ordinary leadership transfer, so a wrong decision costs a short pause and nothing else.
+// Package handover moves leadership away from a coordinator that slows the cluster down: a tie-breaker, or one with a slow disk
+// or a bad link to a pair. It uses Raft's ordinary leadership transfer, so a wrong decision costs only a short pause.
 package handover
 
 import (
@@ -49,7 +49,11 @@ func New(h *service.Host, n Node) *Service {
 
 // Fitness is what this node reports to the leader.
 func (s *Service) Fitness() transport.Fitness {
-	return transport.Fitness{TieBreaker: s.node.TieBreaker, Flush: s.disk.latency(time.Now())}
+	f := transport.Fitness{TieBreaker: s.node.TieBreaker, Flush: s.disk.latency(time.Now())}
+	if s.host.PairsReached != nil {
+		f.Reached, f.Unreached = s.host.PairsReached()
+	}
+	return f
 }
 
 // run is not a leader task, because its pauses span terms, and the end of the term must not cancel the transfer that causes it.

@@ -30,6 +30,8 @@ var (
 	tieBreaker = reason{text: "it is a tie-breaker", pause: 10 * time.Second}
 	// When shared storage slows down, the other voters' reports follow within confirm.
 	slowDisk = reason{text: "its disk is slow", confirm: 4 * time.Second, pause: 5 * time.Minute}
+	// So do their probes of a server that has failed.
+	badLink = reason{text: "it does not reach a server of a pair", confirm: 15 * time.Second, pause: time.Minute}
 )
 
 type candidate struct {
@@ -64,9 +66,13 @@ func choose(own transport.Fitness, voters []candidate, failed string) (to string
 	return best.id, reasonToYield(own, best.Fitness)
 }
 
-// reasonToYield gives a reason only if other has a higher Preference, so handovers cannot form a cycle.
+// reasonToYield gives a reason only if other misses fewer servers, or as many and has a higher Preference. So handovers cannot
+// form a cycle.
 func reasonToYield(own, other transport.Fitness) reason {
 	switch {
+	case other.Unreached < own.Unreached && other.Reached > own.Reached:
+		return badLink
+	case other.Unreached > own.Unreached:
 	case own.TieBreaker && !other.TieBreaker && !muchSlower(other.Flush, own.Flush):
 		return tieBreaker
 	case own.TieBreaker == other.TieBreaker && muchSlower(own.Flush, other.Flush):

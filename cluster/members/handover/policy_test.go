@@ -14,6 +14,11 @@ func near(ms int) transport.Fitness {
 
 func far(ms int) transport.Fitness { return transport.Fitness{TieBreaker: true, Flush: near(ms).Flush} }
 
+func links(f transport.Fitness, reached, unreached uint64) transport.Fitness {
+	f.Reached, f.Unreached = reached, unreached
+	return f
+}
+
 func TestChoose(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
@@ -29,6 +34,9 @@ func TestChoose(t *testing.T) {
 		{"tie-breaker", far(1), far(1), near(0), "", "b"},
 		{"tie-breaker, and all are slow", far(300), near(300), near(300), "", "a"},
 		{"tie-breaker with the only fast disk", far(1), near(300), near(300), "", ""},
+		{"a bad link", links(near(1), 3, 1), links(near(1), 3, 1), links(far(1), 4, 0), "", "b"},
+		{"a server is down for all", links(near(1), 3, 1), links(near(1), 3, 1), near(1), "", ""},
+		{"only the tie-breaker reaches all", links(far(1), 4, 0), links(near(1), 3, 1), links(near(1), 3, 1), "", ""},
 		{"all are tie-breakers", far(1), far(1), far(1), "", ""},
 		{"another target after a failure", far(1), near(1), near(1), "a", "b"},
 		{"the only target after a failure", far(1), near(1), far(1), "a", "a"},

@@ -18,6 +18,8 @@ type Beat struct {
 type Fitness struct {
 	TieBreaker bool
 	Flush      time.Duration // the latency of its disk; 0 if unknown
+	// Reached and Unreached count the servers of pairs that respond to it, and that do not.
+	Reached, Unreached uint64
 }
 
 func (b Beat) append(dst []byte) []byte {
@@ -26,7 +28,8 @@ func (b Beat) append(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, b.Applied)
 	dst = binary.AppendUvarint(dst, b.Last)
 	dst = append(dst, flag(b.Diverged), flag(b.TieBreaker))
-	return binary.AppendUvarint(dst, uint64(b.Flush))
+	dst = binary.AppendUvarint(dst, uint64(b.Flush))
+	return binary.AppendUvarint(binary.AppendUvarint(dst, b.Reached), b.Unreached)
 }
 
 func decodeBeat(p []byte) (Beat, error) {
@@ -37,6 +40,9 @@ func decodeBeat(p []byte) (Beat, error) {
 	}
 	if len(d.Buf) > 0 {
 		b.Fitness = Fitness{TieBreaker: d.Byte() == 1, Flush: time.Duration(d.Uvarint())}
+	}
+	if len(d.Buf) > 0 {
+		b.Reached, b.Unreached = d.Uvarint(), d.Uvarint()
 	}
 	return b, d.Err
 }

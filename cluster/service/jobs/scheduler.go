@@ -62,7 +62,7 @@ func (r *Runner) schedule(ctx context.Context, term *lead.Term) {
 	r.watch(ctx, func() {
 		for {
 			v := r.host.State()
-			c := r.next(v, term.LeaseClock(), r.host.Now(), func(v *fsm.View) string { return pickWorker(v, term) })
+			c := r.next(v, term.LeaseClock(), r.host.Now(), func(v *fsm.View) string { return r.pickWorker(v, term) })
 			if c == nil {
 				return
 			}
@@ -139,8 +139,13 @@ func inWindow(l fsm.JobLimits, now time.Time) bool {
 }
 
 // pickWorker returns the healthy coordinator with the fewest running items. The leader works only if there is no other,
-// so that jobs do not slow down its writes.
-func pickWorker(v *fsm.View, term *lead.Term) string {
+// so that jobs do not slow down its writes. One that misses more servers of pairs than the leader has a bad link.
+func (r *Runner) pickWorker(v *fsm.View, term *lead.Term) string {
+	var unreached uint64
+	if r.host.PairsReached != nil {
+		_, unreached = r.host.PairsReached()
+	}
+
 	load := make(map[string]int)
 	for it := range v.RunningJobItems {
 		load[it.Worker]++
@@ -148,7 +153,7 @@ func pickWorker(v *fsm.View, term *lead.Term) string {
 	best := term.ID
 	for rec := range v.Nodes {
 		p, _ := term.Position(rec.ID)
-		healthy := rec.Role == fsm.RoleCoordinator && rec.State == fsm.NodeActive && p.KeepsUp(0)
+		healthy := rec.Role == fsm.RoleCoordinator && rec.State == fsm.NodeActive && p.KeepsUp(0) && p.Unreached <= unreached
 		if healthy && rec.ID != term.ID && (best == term.ID || load[rec.ID] < load[best]) {
 			best = rec.ID
 		}
