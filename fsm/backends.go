@@ -199,6 +199,9 @@ func (m *Machine) checkBackend(b Backend, old mbox.Server) Result {
 func (m *Machine) putBackend(b Backend) Result {
 	b = m.gateBackend(b)
 	r := m.checkBackend(b, b.Name)
+	if r.Refusal == NotRefused && m.unfencesTooLate(b) {
+		return Result{Refusal: RefusedDuplicate, Detail: "users of " + string(b.Name) + " have switched to its replica"}
+	}
 	if r.Refusal == NotRefused {
 		if old, _ := m.backends.get(b.Name); old.Fence == fencedAndRemoved {
 			b.Fence, b.FencedAt, b.Successor, b.ReplicaOf = Fenced, old.FencedAt, m.currentName(old.Successor), ""

@@ -64,6 +64,14 @@ func (m *Machine) failOver(c FailOver) Result {
 	return Result{}
 }
 
+// unfencesTooLate reports whether a record would give up a failover in which users have already switched.
+func (m *Machine) unfencesTooLate(b Backend) bool {
+	old, _ := m.backends.get(b.Name)
+	successor, _ := m.backends.get(old.Successor)
+	_, holds := m.mail.find(old.Successor)
+	return m.clusterVersion >= Version8 && old.Fence == Fenced && b.Fence == Unfenced && successor.ReplicaOf == b.Name && holds
+}
+
 func fenceOf(b *Backend, registered bool) Fence {
 	if !registered {
 		return Unfenced

@@ -26,7 +26,7 @@ func (s *Service) failOver(ctx context.Context, t *jobs.Task, p pairjob.Params) 
 			return err
 		}
 		if has, err = s.prepare(ctx, p); err != nil {
-			return jobs.Postpone(pairjob.RetryDelay, err)
+			return s.decideAgain(ctx, p, err)
 		}
 		if err := advance(t, pairjob.StepSwitching); err != nil {
 			return err
@@ -35,11 +35,27 @@ func (s *Service) failOver(ctx context.Context, t *jobs.Task, p pairjob.Params) 
 
 	switched, missing, err := s.switchRecords(ctx, t, p, has)
 	if err != nil {
-		return jobs.Postpone(pairjob.RetryDelay, err)
+		return s.decideAgain(ctx, p, err)
 	}
 	s.auditFailover(p, t.Job.By)
 	s.host.Log.Warn("backend failed over", "backend", p.Backend, "replica", p.Replica, "mailboxes", switched, "missing", missing)
 	return nil
+}
+
+// decideAgain follows a failure at the replica. An automatic failover gives way to a backend that works again, unless users have
+// switched. Otherwise it is retried.
+func (s *Service) decideAgain(ctx context.Context, p pairjob.Params, cause error) error {
+	v := s.host.State()
+	if !p.Automatic || !decide.NeverSwitched(v, v.Pair(p.Backend)) || !s.liveness(ctx, p.Backend, false).Greets() {
+		return jobs.Postpone(pairjob.RetryDelay, cause)
+	}
+
+	test, err := s.cfg.Backends.Health.TestSpool(ctx, p.Backend)
+	if err != nil || len(test.Unopenable()) > 0 || s.whyUnusable(ctx, p.Replica) == "" {
+		return jobs.Postpone(pairjob.RetryDelay, cause)
+	}
+	s.host.Log.Warn("automatic failover canceled", "backend", p.Backend, "err", cause)
+	return s.giveUp(ctx, p, jobs.Aborted(fmt.Sprintf("the backend works again, and its replica does not: %v", cause)))
 }
 
 // advance records the next step, unless the job has been paused or aborted.
