@@ -188,9 +188,9 @@ test-unattended: ## hosts and zones fail over and rejoin without an operator, on
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
 		MURDER_CYRUS=$$release $(TEST_CYRUS) -timeout 30m -v -run '^TestUnattended$$' ./test/operations/ || status=1; done; exit $$status
 
-test-partitions: ## the same in simulated time, and random partitions and bad links; SOAK=60m: new seeds of each for so long, SEED=N: one seed
+test-partitions: ## the same in simulated time, and random partitions, bad links and hangs; SOAK=60m: new seeds of each for so long, SEED=N: one seed
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics sim' $(SIM_FLAGS) -timeout 0 -v \
-		-run '^TestUnattended$(or $(RUN),$(if $(SOAK)$(SEED),(Partitions|BadLinks)))' ./test/operations/
+		-run '^TestUnattended$(or $(RUN),$(if $(SOAK)$(SEED),(Partitions|BadLinks|GrayFailures)))' ./test/operations/
 
 test-pairs: ## random user commands do not stop a synchronous pair, on PAIR_RELEASES (3.6 3.10); SOAK=20m: new seeds for so long on each, SEED=N: one seed; needs root and test-deps
 	@status=0; for release in $(PAIR_RELEASES); do echo "Cyrus $$release"; \

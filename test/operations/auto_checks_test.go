@@ -69,7 +69,7 @@ func (u *unattendedSite) checkCopies(invariant string, ledger []acceptance, at m
 	disks := map[*server]map[string]bool{}
 	for _, a := range ledger {
 		n := at[a.user]
-		if n == nil || u.off[n.Name] {
+		if n == nil || u.off[n.Name] || u.unreadable[n.Name] {
 			continue
 		}
 		if !disks[n][a.id] {

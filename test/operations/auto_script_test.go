@@ -24,6 +24,13 @@ var unattendedVerbs = map[string]int{
 	"stall":   1, // the sync_client of SERVER
 	"restore": 1, // HOSTS, or all
 
+	"hang-storage":  1, // SERVER
+	"lock-users":    2, // SERVER USERS
+	"block-witness": 1, // the agent of SERVER cannot write its records
+	"lose-list":     1, // SERVER restarts without its list of mailboxes
+	"await-step":    1, // of a failover
+
+	"expect-critical":  1, // SERVER
 	"expect-failover":  1, // SERVER
 	"expect-failovers": 1, // COUNT, since the start
 	"expect-refusal":   1, // a key of refusals
@@ -104,6 +111,38 @@ func generatePartitions(from uint64) script {
 		}
 		w.add("restore", "all")
 		w.run(1, 30)
+	}
+	return w.script
+}
+
+// generateGrayFailures has faults of hosts that keep running. Mail for a protected pair must flow again without their repair.
+func generateGrayFailures(from uint64) script {
+	w := newFaultWriter(from)
+	w.config["sync"] = "prefer" // require defers mail until the old server has rejoined
+	pair := [][2]string{{"be1", "be3"}, {"be2", "be4"}}[w.random.IntN(2)]
+	for round := range 2 {
+		backend, replica := pair[0], pair[1]
+		switch coordinator := w.oneOf(coordinators...); w.random.IntN(4) {
+		case 0:
+			w.add("block-witness", replica)
+		case 1:
+			w.add("drop", coordinator, replica)
+		case 2:
+			w.add("drop", replica, coordinator)
+		}
+		w.run(40, 60)
+		w.add("expect-protected")
+
+		fault := w.oneOf("hang-storage", "lose-list", "lose", "suspend")
+		w.add(fault, backend)
+		w.run(5, 5)
+		w.add("expect-critical", backend)
+		w.run(55, 55)
+		w.add("expect-mail")
+		w.add("expect-failovers", fmt.Sprint(round+1))
+		w.add("restore", "all")
+		w.add("expect-protected")
+		pair = [2]string{replica, backend}
 	}
 	return w.script
 }

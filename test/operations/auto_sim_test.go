@@ -18,6 +18,8 @@ func TestUnattendedInSimulation(t *testing.T) {
 
 func TestUnattendedPartitions(t *testing.T) { playUnattendedSeeds(t, generatePartitions) }
 
+func TestUnattendedGrayFailures(t *testing.T) { playUnattendedSeeds(t, generateGrayFailures) }
+
 // A failover is no failure here, unless it loses mail. The count shows whether the detection is too eager.
 func TestUnattendedBadLinks(t *testing.T) { playUnattendedSeeds(t, generateBadLinks) }
 

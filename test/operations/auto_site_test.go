@@ -18,6 +18,8 @@ type unattendedSite struct {
 	*site
 	mtas           *mtas
 	off, suspended map[string]bool
+	degraded       map[string][]func() // what ends each host's faults of degrade
+	unreadable     map[string]bool
 }
 
 // runUnattended plays a script of unattendedVerbs.
@@ -26,6 +28,9 @@ func runUnattended(p platform, sc script) outcome {
 	o := withSiteOn(p, sc.config, func(s *site) {
 		u := s.leaveUnattended()
 		defer u.mtas.stopping.Store(true)
+		for _, n := range u.servers {
+			defer u.endDegradation(n.Name)
+		}
 		for _, st := range sc.steps {
 			ran++
 			u.play(st)
@@ -40,7 +45,8 @@ func (s *site) leaveUnattended() *unattendedSite {
 	for _, n := range s.servers[:s.config.replicas()] {
 		s.mustOperate("backend", "replica", "auto", n.Server, "--after", autoWait.String())
 	}
-	u := &unattendedSite{site: s, mtas: s.startMTAs(), off: map[string]bool{}, suspended: map[string]bool{}}
+	u := &unattendedSite{site: s, mtas: s.startMTAs(), off: map[string]bool{}, suspended: map[string]bool{},
+		degraded: map[string][]func(){}, unreadable: map[string]bool{}}
 	u.run(5 * time.Second) // the frontends confirm the setting, which no command shows
 	u.expectProtected()
 	return u
@@ -69,6 +75,22 @@ func (u *unattendedSite) play(st step) {
 		u.server(last).endSync()
 	case "restore":
 		u.restore(u.hosts(last))
+	case "hang-storage", "lock-users", "block-witness":
+		u.degrade(st)
+	case "lose-list":
+		u.loseList(u.server(last))
+	case "await-step":
+		u.awaitStep(last)
+	default:
+		u.expect(st[0], last)
+	}
+}
+
+func (u *unattendedSite) expect(verb, last string) {
+	number, _ := strconv.Atoi(last)
+	switch verb {
+	case "expect-critical":
+		u.expectCritical(u.server(last))
 	case "expect-failover":
 		u.expectFailover(u.server(last))
 	case "expect-failovers":
@@ -84,7 +106,7 @@ func (u *unattendedSite) play(st step) {
 	case "expect-protected":
 		u.expectProtected()
 	default:
-		fail(brokenTest, st[0]+" does not apply to a site without an operator")
+		fail(brokenTest, verb+" does not apply to a site without an operator")
 	}
 }
 
@@ -112,6 +134,7 @@ func (u *unattendedSite) lose(st step, hosts []string) {
 
 	for _, host := range hosts {
 		u.off[host], u.suspended[host], u.faults[host] = true, false, st
+		defer u.endDegradation(host)
 		if u.runsNode(host) {
 			must(u.cluster.Kill(host))
 		}
@@ -156,6 +179,7 @@ func (u *unattendedSite) impair(st step, host string) {
 // restore ends the faults of hosts, and waits for no node.
 func (u *unattendedSite) restore(hosts []string) {
 	for _, host := range hosts {
+		u.endDegradation(host)
 		must(u.network.PowerOn(host))
 		u.network.Reconnect(host)
 		u.network.DelayGreetings(host, 0)

@@ -23,6 +23,7 @@ type platform interface {
 	sysctl(host, setting string)
 	// dir is for files that the operator saves.
 	dir() string
+	dataDir(node string) string
 	logs(lines int) string
 	// watchLogs sends the node's ID for each new line with a text in a coordinator's log, until ctx ends.
 	watchLogs(ctx context.Context, text string) <-chan string
@@ -74,6 +75,10 @@ type machine interface {
 	erase()
 	eraseSpool()
 	setSpool(cyrus.SpoolState)
+	// eraseList removes the list of mailboxes, and keeps their files.
+	eraseList()
+	hangStorage() (release func())
+	lockUser(user string) (release func())
 
 	// These take Cyrus's right to write, and give it back.
 	lockSyncLog()

@@ -153,6 +153,8 @@ func (p *simPlatform) sysctl(_, _ string) {}
 
 func (p *simPlatform) dir() string { return p.root }
 
+func (p *simPlatform) dataDir(node string) string { return p.nodes[node].config.Node.DataDir }
+
 func (p *simPlatform) logs(lines int) string {
 	var b strings.Builder
 	for i, m := range p.backends {
@@ -177,19 +179,22 @@ func (p *simPlatform) unmodelled() (list []string) {
 
 type simMachine struct{ *simcyrus.Server }
 
-func (m simMachine) setConf(lines []string, _ bool)  { m.Configure(lines...) }
-func (m simMachine) startSyncClient() (stop func())  { return m.Replicate() }
-func (m simMachine) endLMTP(bool)                    { m.EndService("lmtp") }
-func (m simMachine) hasSyncLog() bool                { return m.HasSyncLog() }
-func (m simMachine) removeSyncLog()                  { m.RemoveSyncLog() }
-func (m simMachine) saveDisk() (restore func())      { return m.Snapshot() }
-func (m simMachine) erase()                          { m.Erase() }
-func (m simMachine) eraseSpool()                     { m.EraseSpool() }
-func (m simMachine) setSpool(state cyrus.SpoolState) { m.SetSpool(simcyrus.SpoolState(state)) }
-func (m simMachine) lockSyncLog()                    { m.LockSyncLog() }
-func (m simMachine) lockDirectory(dir string)        { m.LockDirectory(dir) }
-func (m simMachine) unlock()                         { m.Unlock() }
-func (m simMachine) locked() bool                    { return m.Locked() }
+func (m simMachine) setConf(lines []string, _ bool)        { m.Configure(lines...) }
+func (m simMachine) startSyncClient() (stop func())        { return m.Replicate() }
+func (m simMachine) endLMTP(bool)                          { m.EndService("lmtp") }
+func (m simMachine) hasSyncLog() bool                      { return m.HasSyncLog() }
+func (m simMachine) removeSyncLog()                        { m.RemoveSyncLog() }
+func (m simMachine) saveDisk() (restore func())            { return m.Snapshot() }
+func (m simMachine) erase()                                { m.Erase() }
+func (m simMachine) eraseSpool()                           { m.EraseSpool() }
+func (m simMachine) setSpool(state cyrus.SpoolState)       { m.SetSpool(simcyrus.SpoolState(state)) }
+func (m simMachine) eraseList()                            { m.EraseList() }
+func (m simMachine) hangStorage() (release func())         { return m.HangStorage() }
+func (m simMachine) lockUser(user string) (release func()) { return m.LockUser(user) }
+func (m simMachine) lockSyncLog()                          { m.LockSyncLog() }
+func (m simMachine) lockDirectory(dir string)              { m.LockDirectory(dir) }
+func (m simMachine) unlock()                               { m.Unlock() }
+func (m simMachine) locked() bool                          { return m.Locked() }
 
 func (m simMachine) exec(limit time.Duration, program string, args ...string) error {
 	return m.Run(limit, program, args...)

@@ -227,13 +227,18 @@ func (s *site) records() map[string]record {
 // pair is a line of murderctl backend replica list.
 type pair struct {
 	Backend, Replica, State string
-	Job                     *struct{ Finished bool }
+	Job                     *pairJob
 	Lag                     lag
 	Sync                    string
 	Protected               bool
 	UnprotectedReason       string `json:"unprotected_reason"`
 	Protection              struct{ Status, Cause string }
 	Acknowledged            *verdict
+}
+
+type pairJob struct {
+	Finished bool
+	Step     string
 }
 
 type lag struct {

@@ -63,6 +63,24 @@ func (s *Server) Erase() { s.onDisk(func(*disk) { s.disk = newDisk() }) }
 // EraseSpool empties the partition, and keeps configdirectory.
 func (s *Server) EraseSpool() { s.onDisk(func(d *disk) { clear(d.directories) }) }
 
+// EraseList empties mailboxes.db.
+func (s *Server) EraseList() { s.onDisk(func(d *disk) { clear(d.entries); clear(d.ids) }) }
+
+const storageKey = "storage"
+
+// HangStorage blocks each process that opens a mailbox or writes a temporary file.
+func (s *Server) HangStorage() (release func()) { return s.hold(storageKey) }
+
+// LockUser takes the lock of a user's namespace.
+func (s *Server) LockUser(user string) (release func()) { return s.hold("user " + user) }
+
+func (s *Server) hold(key string) (release func()) {
+	holder := &process{Server: s}
+	s.onDisk(func(*disk) { release = holder.lock(key) })
+	unlock := release
+	return func() { s.onDisk(func(*disk) { unlock() }) }
+}
+
 // SpoolState is the state of the partition's file system.
 type SpoolState string
 

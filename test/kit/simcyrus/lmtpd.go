@@ -100,6 +100,7 @@ func (p *process) receiveMessage(s *stream, recipients []mbox.Name, session stri
 		s.send("503 5.5.1 No recipients")
 		return
 	}
+	p.awaitUnlocked(storageKey)
 	if p.spool != SpoolWorking {
 		s.send("451 4.3.0 cannot create temporary file: No space left on device")
 		return

@@ -39,6 +39,7 @@ func guidOf(text string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(text)
 
 // open returns a mailbox once no other process holds its owner's lock (mailbox.c, mailbox_open_advanced).
 func (p *process) open(name mbox.Name, write bool) (entry, *mailbox, error) {
+	p.awaitUnlocked(storageKey)
 	p.awaitUnlocked(p.ownerKey(name))
 	e, err := p.lookup(name)
 	m := p.disk.directories[e.id]

@@ -42,6 +42,9 @@ func serveSync(p *process, s *stream) {
 // replicate runs a command, and returns its status line.
 func (p *process) replicate(s *stream, verb, kind string, arg value) string {
 	kind, local := strings.CutPrefix(kind, "LOCAL_")
+	if kind == "MESSAGE" {
+		p.awaitUnlocked(storageKey)
+	}
 	var err error
 	switch {
 	case p.user != Admin:
