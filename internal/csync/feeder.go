@@ -76,6 +76,8 @@ type Report struct {
 	Dropped []Request `json:"dropped,omitempty"`
 	// Garbled means that the log had a line that is not an entry.
 	Garbled bool `json:"garbled,omitempty"`
+	// Blocked are the owners whose lanes seem to wait for a lock on the backend. It is repeated with each Heartbeat while that lasts.
+	Blocked []mbox.UserID `json:"blocked,omitempty"`
 
 	ID   uint64 `json:"id,omitempty"`
 	Late bool   `json:"late,omitempty"`

@@ -78,6 +78,9 @@ type feeder struct {
 	lanes    int // counts those started
 	starting bool
 	garbled  bool
+
+	busy            map[*lane][]mbox.UserID // see blocked.go
+	reportedBlocked time.Time
 }
 
 // Run returns when its connection to the relay ends. It reports whether the relay has asked it to start.
@@ -88,6 +91,7 @@ func Run(ctx context.Context, s Server, logger *slog.Logger) (started bool, _ er
 	}
 
 	f := &feeder{Server: s, logger: logger, control: csync.NewControl[csync.Order, csync.Report](conn), queue: queue.New(csync.MarkerUser)}
+	f.busy = map[*lane][]mbox.UserID{}
 	f.ctx, f.fail = context.WithCancelCause(ctx)
 	context.AfterFunc(f.ctx, func() { conn.Close() })
 	for f.ctx.Err() == nil {
@@ -132,6 +136,7 @@ func (f *feeder) feed() {
 
 		f.step(func() {
 			f.retireLanes()
+			f.reportBlocked(time.Now())
 			idle := !f.queue.Pending(nil, f.queue.Position()) && time.Since(compacted) > idleCompaction
 			if !f.log.wantsCompaction(idle) {
 				return
@@ -254,7 +259,9 @@ func (f *feeder) runBatch(b queue.Batch, l *lane) {
 		}
 	}
 
+	done := f.watch(l, b.Owners)
 	refused, err := l.replicate(f.ctx, b)
+	done()
 	if err != nil && b.Retry && f.ctx.Err() == nil {
 		f.logger.Debug("a batch has failed again", "owners", b.Owners, "err", err)
 	}

@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"murder/internal/csync"
 	"murder/internal/cyrusadmin"
@@ -42,6 +44,8 @@ type lane struct {
 	toClient, toRelay   *bufio.Writer
 	parked              bool // sync_client waits for the response to the end of a batch
 	owed                int  // responses that sync_client has got early
+
+	silentSince atomic.Pointer[time.Time] // set while it waits for a command
 }
 
 func newLane(p *process, relay *csync.Conn, u *uploads, pipelines bool) *lane {
@@ -90,7 +94,9 @@ func (l *lane) hasDeferred() bool {
 }
 
 func (l *lane) nextCommand(ctx context.Context, shared bool, batch <-chan struct{}, refusals map[csync.Request]bool) error {
+	l.silentSince.Store(new(time.Now()))
 	piece, line, whole, err := l.commands.Next()
+	l.silentSince.Store(nil)
 	if err != nil {
 		return fmt.Errorf("sync_client has exited: %w", err)
 	}

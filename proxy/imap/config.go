@@ -63,7 +63,7 @@ type Limits struct {
 	PerUser     int           // of them logged in as one user, administrators aside [no limit]
 	PreAuth     time.Duration // from connect to login [60s]
 	Idle        time.Duration // without a command [32m]
-	Write       time.Duration // a client that does not read [10m]
+	Write       time.Duration // a client that does not read, except mailbox updates (see backpressure.go) [10m]
 	Line        int           // octets of a command without its literals; before login at most maxFreshLine [1 MiB]
 	Arguments   int           // octets of a command that is read whole, with literals [256 KiB]
 	Append      int64         // octets of one message [unlimited by us: the backends decide]

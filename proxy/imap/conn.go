@@ -119,6 +119,8 @@ type exchange struct {
 	denormal bool
 	// removes is set for a command that removes messages, or mailboxes.
 	removes bool
+	// unlocked is set if Cyrus holds no lock while it responds (see backpressure.go).
+	unlocked bool
 
 	// more takes one "+"; nil if nobody waits for that. It is relayed to the client if relayMore, by the connection's lock, is set.
 	more      chan struct{}
@@ -452,7 +454,10 @@ func (c *conn) lost(cause error, clean bool) {
 	c.unwatch()
 	c.unpark()
 	c.mu.Unlock()
-	if errors.Is(cause, errClient) && !errors.Is(cause, errFlood) { // who sends too much is told so
+	c.s.out.updates.Store(false)
+	if errors.Is(cause, errSlowClient) {
+		c.s.abort(errSlowClient.Error())
+	} else if errors.Is(cause, errClient) && !errors.Is(cause, errFlood) { // who sends too much is told so
 		c.s.log().Debug("client disconnected before the response", "err", cause)
 		c.s.kill()
 	} else if !clean {

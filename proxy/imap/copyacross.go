@@ -412,7 +412,7 @@ func (c *conn) expungeAll(set string) error {
 
 func (c *conn) expunge(set string) error {
 	for _, cmd := range []string{"UID STORE " + set + ` +FLAGS.SILENT (\Deleted)`, "UID EXPUNGE " + set} {
-		x := &exchange{all: true, removes: true, effect: changesMailbox}
+		x := &exchange{all: true, removes: true, effect: changesMailbox, unlocked: true}
 		err := c.do(x, func(tag string) []byte { return []byte(tag + " " + cmd + "\r\n") })
 		if err != nil {
 			return fmt.Errorf("%w: %w", no("UNAVAILABLE", "The messages were copied, but the server of this mailbox was lost before they were removed here"), err)

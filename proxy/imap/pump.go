@@ -70,7 +70,9 @@ func (c *conn) read(last *exchange) {
 // one handles one response line, which starts with head. It returns false when the pump must end.
 func (c *conn) one(head []byte, x *exchange, selected bool) bool {
 	relay := selected || x != nil && x.all
-	switch classify(head) {
+	k := classify(head)
+	c.noteUpdates(head, k, x)
+	switch k {
 	case kindTagged:
 		return c.taggedLine(head, x, selected)
 	case kindContinue:

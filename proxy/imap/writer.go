@@ -25,6 +25,8 @@ type writer struct {
 	sent  bool // something is in dst that after has not flushed
 	err   error
 	total atomic.Int64 // octets accepted
+
+	backpressure
 }
 
 // sharedWriter is the client's, to whom driver and pumps write. The lock covers a whole response line.
@@ -73,7 +75,7 @@ func (w *writer) flush() error {
 		w.n = 0
 	}
 	if w.sent && w.after != nil && w.err == nil {
-		w.err = w.after()
+		w.err = w.timed(w.after)
 	}
 	w.sent = false
 	if w.pool != nil {
@@ -93,19 +95,15 @@ func (w *writer) sendLast(text string) {
 
 func (w *writer) send(p []byte) {
 	if w.gate != nil && w.err == nil && len(p) > 0 && !w.withholds() {
-		w.gate()
+		w.passGate()
 	}
 	if w.err != nil || len(p) == 0 {
 		return
 	}
-	// Once a second is often enough.
-	if now := time.Now(); now.Sub(w.armed) > time.Second {
-		w.armed = now
-		if w.err = w.conn.SetWriteDeadline(now.Add(w.stall)); w.err != nil {
-			return
-		}
-	}
-	_, w.err = w.dst.Write(p)
+	w.err = w.timed(func() error {
+		_, err := w.dst.Write(p)
+		return err
+	})
 	w.sent = true
 }
 

@@ -49,6 +49,7 @@ func TestLanes(t *testing.T) {
 		run  func(laneSite)
 	}{
 		{"links", laneSite.keepsHardLinks}, {"refused", laneSite.holdsUpOnlyOneUser}, {"unwritable-log", laneSite.confirmsNothingUnlogged},
+		{"updates", laneSite.closesSessionsAmongUpdates}, {"pop3", laneSite.closesPOP3DuringExpiry},
 		{"locked", laneSite.confirmsNothingPostponed}, {"renames", laneSite.followsRenames}, {"kills", laneSite.survivesKills},
 		{"backlog", laneSite.slowsDownAnImport},
 	} {

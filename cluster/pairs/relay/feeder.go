@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/csync"
@@ -16,6 +18,9 @@ import (
 
 // A backend's feeder (package feeder) stays connected to one relay, which starts it for a synchronous pair. Barriers then go over
 // that connection (barrier_feeder.go), and the changes over its lanes (lanes.go). Without one, they go through the sync log.
+
+// maxClosing limits the calls of Config.CloseBlocking for one feeder. It is more than a report each second causes.
+const maxClosing = 32
 
 var errNoFeeder = errors.New("the feeder's connection has ended")
 
@@ -89,6 +94,12 @@ func (c *session) readReports(f *feederConn) error {
 	b := c.barriersOf(c.backend)
 	defer b.dropFeeder(f)
 
+	// One node that does not respond must delay neither barriers nor the next report.
+	var closing errgroup.Group
+	closing.SetLimit(maxClosing)
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer func() { cancel(); _ = closing.Wait() }() // they return no errors
+
 	for {
 		r, err := f.control.Receive()
 		if err != nil {
@@ -104,6 +115,8 @@ func (c *session) readReports(f *feederConn) error {
 			b.update(func() { b.suspected.addLost(unwritableLog) })
 		case len(r.Dropped) > 0:
 			b.update(func() { b.suspected.addDropped(r.Dropped) })
+		case len(r.Blocked) > 0:
+			closing.TryGo(func() error { c.cfg.CloseBlocking(ctx, c.backend, r.Blocked); return nil })
 		}
 	}
 }

@@ -55,6 +55,8 @@ type Config struct {
 	Timeout func() time.Duration
 	// Doubt records that a synchronous backend's replica may lack mail.
 	Doubt func(ctx context.Context, backend mbox.Server, cause string) error
+	// CloseBlocking closes the clients' sessions that may hold a lock on some owners' mailboxes.
+	CloseBlocking func(ctx context.Context, backend mbox.Server, owners []mbox.UserID)
 }
 
 // Service is one node's relay.

@@ -11,6 +11,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
+	"murder/internal/mbox"
 )
 
 // maxPerNode bounds one node's list, which must fit into one frame of the cluster port. Older nodes have the same
@@ -34,11 +35,15 @@ type Server struct {
 	List  func() []admin.Session
 	Kick  func(id, reason string) (found bool)
 	Count func() int // the length of List, at less cost
+
+	// CloseBlocking closes the sessions that may hold a lock on some mailboxes. It is nil if the protocol's sessions cannot.
+	CloseBlocking func(locked func(mbox.Name) bool) (closed int)
 }
 
 // Service holds this node's servers and queries those of the others. Call Register before the node starts.
 type Service struct {
 	host      *service.Host
+	namespace mbox.Namespace
 	canonical func(user string) string
 
 	mu      sync.Mutex
@@ -46,8 +51,8 @@ type Service struct {
 }
 
 // Register adds the service to a node. canonical converts a user name as typed to the form that sessions have.
-func (s *Service) Register(h *service.Host, canonical func(user string) string) {
-	s.host, s.canonical = h, canonical
+func (s *Service) Register(h *service.Host, ns mbox.Namespace, canonical func(user string) string) {
+	s.host, s.namespace, s.canonical = h, ns, canonical
 	h.Register(service.Service{Name: "sessions", Describe: s.describe, Calls: []service.Call{
 		callList.Handle(func(_ context.Context, _ identity.Member, user string) ([]admin.Session, error) {
 			return s.listLocal(user), nil
@@ -61,6 +66,7 @@ func (s *Service) Register(h *service.Host, canonical func(user string) string) 
 		callKick.Handle(func(_ context.Context, _ identity.Member, req kickRequest) (bool, error) {
 			return s.kickLocal(req), nil
 		}),
+		callCloseBlocking.Handle(s.closeBlockingLocal),
 	}})
 }
 

@@ -10,12 +10,13 @@ import (
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/internal/mbox"
 )
 
 func frontend(servers ...Server) *Service {
 	s := new(Service)
 	s.Register(&service.Host{ID: "f1", Role: identity.Frontend, Log: slog.New(slog.DiscardHandler), State: fsm.New().View,
-		Member: func() bool { return true }}, strings.ToLower)
+		Member: func() bool { return true }}, mbox.Namespace{}, strings.ToLower)
 	for _, server := range servers {
 		s.Add(server)
 	}

@@ -89,7 +89,7 @@ func (o *operations) clear() {
 // registerServices adds the services of this process to its node.
 func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Registry) {
 	d.registerProcess(h)
-	d.sessions.Register(h, d.canonicalUser)
+	d.sessions.Register(h, namespace(&d.cfg.Namespace), d.canonicalUser)
 	d.isolation.Register(h)
 	d.registerConsole(h)
 	d.registerReload(h)

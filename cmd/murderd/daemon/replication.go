@@ -17,9 +17,10 @@ import (
 
 func (d *daemon) relayConfig(registry *backends.Registry) relay.Config {
 	return relay.Config{
-		Backends: registry,
-		Doubt:    d.syncrep.Doubt,
-		Timeout:  func() time.Duration { return d.reloaded.Load().Replication.Timeout.Duration },
+		Backends:      registry,
+		CloseBlocking: d.sessions.CloseBlocking,
+		Doubt:         d.syncrep.Doubt,
+		Timeout:       func() time.Duration { return d.reloaded.Load().Replication.Timeout.Duration },
 		Port: func(server mbox.Server) int {
 			b := &d.reloaded.Load().Backends
 			return cmp.Or(b.Servers[string(server)].CSync, b.Default.CSync, csync.DefaultPort)

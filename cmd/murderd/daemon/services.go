@@ -154,9 +154,11 @@ func (d *daemon) openPOP3(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
+	clients := loginSessions("pop3", srv)
+	clients.CloseBlocking = srv.CloseBlocking
 	return &service{
 		listeners: d.listeners("pop3", cert, srv.Serve), stop: srv.Shutdown, dismiss: srv.Dismiss,
-		sessions: loginSessions("pop3", srv), occupants: srv.Occupants,
+		sessions: clients, occupants: srv.Occupants,
 	}, nil
 }
 

@@ -12,7 +12,7 @@ import (
 func (d *daemon) canonicalUser(name string) string { return d.sameNames([]string{name})[0] }
 
 func imapSessions(s *imap.Server) sessions.Server {
-	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, List: func() (list []admin.Session) {
+	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, CloseBlocking: s.CloseBlocking, List: func() (list []admin.Session) {
 		for _, i := range s.Sessions() {
 			list = append(list, admin.Session{ID: i.ID, Protocol: "imap", User: i.User, By: i.By, Admin: i.Admin, Peer: i.Peer, TLS: i.TLS, Since: i.Since,
 				Active: i.Active, Command: i.Command, Mailbox: i.Mailbox, Detached: i.Detached, Backends: i.Backends, In: i.In, Out: i.Out, Credential: i.Credential})
