@@ -137,3 +137,19 @@ func TestReturnedBackendGetsOnlyMissingRecordsBack(t *testing.T) {
 	}
 	wantSame(t, r.m, restored(t, r.m))
 }
+
+func TestFenceStaysOnceUsersHaveSwitched(t *testing.T) {
+	r := rigAtVersion5(t)
+	r.refused(SetClusterVersion{Version8}, NotRefused)
+	r.write(activate("user.u", "a!p", acl, by("1", "a")))
+	r.refused(PutBackend{Backend{Name: "r", ReplicaOf: "a"}}, NotRefused)
+	fenced := func() Backend { return Backend{Name: "a", Index: r.backend("a").Index, Fence: Fenced, Successor: "r"} }
+	unfenced := func() Backend { return Backend{Name: "a", Index: r.backend("a").Index} }
+
+	r.refused(PutBackend{fenced()}, NotRefused)
+	r.refused(PutBackend{unfenced()}, NotRefused)
+
+	r.refused(PutBackend{fenced()}, NotRefused)
+	r.refused(FailOver{From: "a", To: "r", Names: []mbox.Name{"user.u"}}, NotRefused)
+	r.refused(PutBackend{unfenced()}, RefusedDuplicate)
+}
