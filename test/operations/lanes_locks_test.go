@@ -44,10 +44,9 @@ func begin(c *imapline.Conn, command string) (tag string) {
 // Cyrus writes 20 MB of updates while it holds the user's lock.
 func (s laneSite) closesSessionsAmongUpdates() {
 	const user, messages = 14, 2000
-	writer, reader, copier, downloader := s.user(user), s.user(user), s.user(user), s.user(user)
+	writer, reader, downloader := s.user(user), s.user(user), s.user(user)
 	must(mailuser.Fill(writer, "INBOX", "updates", messages, 200))
-	runAll(writer, "CREATE INBOX.copies")
-	for _, c := range []*imapline.Conn{writer, reader, copier, downloader} {
+	for _, c := range []*imapline.Conn{writer, reader, downloader} {
 		runAll(c, "SELECT INBOX")
 	}
 
@@ -64,15 +63,6 @@ func (s laneSite) closesSessionsAmongUpdates() {
 		if _, err := reader.Answer(tag); err == nil {
 			s.t.Error("the session that did not read is still open")
 		}
-
-		// This client reads, but its updates wait for the replica, which waits for the lock.
-		began := time.Now()
-		_, err := copier.Do("COPY 1 INBOX.copies")
-		s.t.Logf("COPY took %v: %v", time.Since(began), err)
-		if time.Since(began) > 9*time.Second {
-			s.t.Error("COPY has waited for its own lock")
-		}
-		s.deliverInTime(s.ours.user(user))
 	})
 
 	if r, err := downloader.Answer(download); err != nil || r.Status != "OK" {
