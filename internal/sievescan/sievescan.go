@@ -95,6 +95,15 @@ func Globals(text string) (names []string) {
 	return names
 }
 
+// Required returns the extensions that a script requires (RFC 5228 section 3.2), which only its first commands can do.
+func Required(text string) (extensions []string) {
+	l := lexer{rest: text}
+	for c := l.command(); c.name == "require"; c = l.command() {
+		extensions = append(extensions, c.recipients...)
+	}
+	return extensions
+}
+
 func (c command) includesGlobal() bool {
 	return c.name == Include && slices.Contains(c.words, ":global")
 }

@@ -61,9 +61,11 @@ type word struct {
 }
 
 // readWords reads the words of a command or response line, up to the CRLF that ends it.
-func readWords(r *bufio.Reader) (words []word, err error) {
+func readWords(r *bufio.Reader) ([]word, error) { return readWordsUpTo(r, maxCommand) }
+
+func readWordsUpTo(r *bufio.Reader, left int) (words []word, err error) {
 	var bad error
-	for left := maxCommand; ; {
+	for {
 		line, err := imapwire.ReadLine(r, nil, min(maxCommand, left))
 		if err != nil {
 			return nil, err

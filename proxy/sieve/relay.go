@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"murder/internal/imapwire"
+	"murder/internal/mbox"
 	"murder/proxy/login"
 )
 
@@ -21,17 +22,18 @@ const maxPending = 256
 type kind uint8
 
 const (
-	ordinary   kind = iota
-	capability      // the backend's list, without what is ours
-	refused         // not sent to the backend: the answer is ours
-	change          // an OK waits for a synchronous replica
-	upload          // a change that needs a replica, if its backend requires one
-	deferred        // an upload that is refused, because there is no replica
+	ordinary    kind = iota
+	capability       // the backend's list, without what is ours
+	refused          // not sent to the backend: the answer is ours
+	change           // an OK waits for a synchronous replica
+	upload           // a change that needs a replica, if its backend requires one
+	deferred         // an upload that is refused, because there is no replica
+	unsupported      // a script that is refused, because the replica would refuse it
 	logout
 )
 
 // forwarded reports whether the backend gets the command.
-func (k kind) forwarded() bool { return k != refused && k != deferred }
+func (k kind) forwarded() bool { return k != refused && k != deferred && k != unsupported }
 
 // relay carries commands and answers after login. Commands that we answer ourselves are answered in
 // their turn.
@@ -39,6 +41,8 @@ type relay struct {
 	s    *login.Session
 	b    *login.Backend
 	user string
+	// lacking returns the extensions that the backend's synchronous replica does not have.
+	lacking func(mbox.Server) []string
 
 	mu      sync.Mutex // also held while a line is written to the client
 	changed sync.Cond
@@ -48,8 +52,8 @@ type relay struct {
 	out     *bufio.Writer
 }
 
-func newRelay(s *login.Session, b *login.Backend, user string) *relay {
-	r := &relay{s: s, b: b, user: user, out: bufio.NewWriter(s)}
+func newRelay(s *login.Session, b *login.Backend, user string, lacking func(mbox.Server) []string) *relay {
+	r := &relay{s: s, b: b, user: user, lacking: lacking, out: bufio.NewWriter(s)}
 	r.changed.L = &r.mu
 	return r
 }
@@ -87,46 +91,66 @@ func (r *relay) commands(w *bufio.Writer) error {
 		if len(bytes.TrimSpace(line)) == 0 {
 			continue // Cyrus: empty lines go unanswered
 		}
-		k, args := classify(string(line))
-		if k == upload {
-			k = r.admit()
-		}
-		if err := r.room(w); err != nil {
+		if err := r.command(w, line); err != nil {
 			return err
 		}
-		if !r.expect(k) {
-			return errors.New("backend is gone")
+	}
+}
+
+// command sends on or refuses the command that begins with a line.
+func (r *relay) command(w *bufio.Writer, line []byte) error {
+	k, args := classify(string(line))
+	var lacking []string
+	if k == upload {
+		k, lacking = r.admit(), r.lacking(r.b.Server())
+	}
+	send := func(dst io.Writer) error { return r.copyCommand(dst, line, args, k.forwarded()) }
+
+	if k == upload && len(lacking) > 0 {
+		var held heldCommand
+		if err := send(&held); err != nil {
+			return err
 		}
-		for {
-			lit, has, err := imapwire.TrailingLiteral(line)
-			if err != nil {
-				return err
-			}
-			var dst io.Writer = w
-			if !k.forwarded() {
-				dst = io.Discard
-			}
-			dst.Write(append(line, '\r', '\n'))
-			if !has || !lit.NonSync {
-				break
-			}
-			if _, err := io.CopyN(dst, &r.s.Reader, lit.Size); err != nil {
-				return err
-			}
-			if line, err = imapwire.ReadLine(&r.s.Reader, nil, maxLine); err != nil {
-				return err
-			}
-			if k.forwarded() {
-				if err := args.line(string(line)); err != nil {
-					return err
-				}
-			}
+		if held.requiresAny(lacking) {
+			k = unsupported
 		}
-		if !k.forwarded() {
-			if err := w.Flush(); err != nil {
-				return err
-			}
-			if err := r.answer(); err != nil {
+		send = func(dst io.Writer) error { _, err := dst.Write(held.data); return err }
+	}
+
+	if err := r.room(w); err != nil {
+		return err
+	}
+	if !r.expect(k) {
+		return errors.New("backend is gone")
+	}
+	if k.forwarded() {
+		return send(w)
+	}
+	if err := cmp.Or(send(io.Discard), w.Flush()); err != nil {
+		return err
+	}
+	return r.answer()
+}
+
+// copyCommand copies a command's first line, and the literals and lines that follow. It checks the arguments of a forwarded one.
+func (r *relay) copyCommand(dst io.Writer, line []byte, args arguments, forwarded bool) error {
+	for {
+		lit, has, err := imapwire.TrailingLiteral(line)
+		if err != nil {
+			return err
+		}
+		if _, err := dst.Write(append(line, '\r', '\n')); err != nil || !has || !lit.NonSync {
+			return err
+		}
+
+		if _, err := io.CopyN(dst, &r.s.Reader, lit.Size); err != nil {
+			return err
+		}
+		if line, err = imapwire.ReadLine(&r.s.Reader, nil, maxLine); err != nil {
+			return err
+		}
+		if forwarded {
+			if err := args.line(string(line)); err != nil {
 				return err
 			}
 		}
@@ -206,8 +230,13 @@ func (r *relay) answer() error {
 func (r *relay) answerLocked() error {
 	for len(r.pending) > 0 && !r.pending[0].forwarded() && !r.within {
 		response := no("", "Not possible on this connection")
-		if r.pending[0] == deferred {
+		switch r.pending[0] {
+		case deferred:
 			response = no("TRYLATER", "The server of your scripts has no working replica")
+		case unsupported:
+			response = no("", "The script must not require these extensions, which your server's replica lacks: "+
+				strings.Join(r.lacking(r.b.Server()), " "))
+		default:
 		}
 		r.pending = r.pending[1:]
 		_, _ = r.out.WriteString(response) // Flush has the error

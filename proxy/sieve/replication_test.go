@@ -1,7 +1,9 @@
 package sieve
 
 import (
+	"fmt"
 	"net"
+	"strings"
 	"testing"
 
 	"murder/internal/mbox"
@@ -32,4 +34,22 @@ func TestUploadsWaitForTheReplica(t *testing.T) {
 	if got := replica.Last(); len(got) != 1 || got[0] != (mbox.Stored{Mailbox: "user.alice", Change: mbox.ChangeUser}) {
 		t.Errorf("waited for %v", got)
 	}
+}
+
+func TestScriptsThatTheReplicaWouldRefuse(t *testing.T) {
+	m, ports := alices(t, scripts("fileinto regex", "alice", echo))
+	ports["be3"] = logintest.Backend(t, scripts("fileinto", "x", echo))
+	_, dial := start(t, m, ports, func(c *Config) {
+		c.Uploads.Replication = new(logintest.Replica)
+		c.Replica = func(mbox.Server) mbox.Server { return "be3" }
+	})
+	p := greeted(dial)
+	p.Ask(plain("", "alice", "secret"), "OK$")
+
+	const refusal = `NO "The script must not require these extensions, which your server's replica lacks: regex"$`
+	long := "# " + strings.Repeat("x", 2*maxCommand) + "\r\nrequire \"fileinto\"; REQUIRE [\"copy\", \"regex\"];"
+	p.Ask(fmt.Sprintf("NOOP\r\nputscript \"a\" {%d+}\r\n%s\r\nLISTSCRIPTS", len(long), long), `OK "NOOP"$`, refusal, `OK "LISTSCRIPTS"$`)
+	p.Ask(`PUTSCRIPT "a" "require \"regex\";"`, refusal)
+	p.Ask(`PUTSCRIPT "regex" "require \"fileinto\"; fileinto \"regex\";"`, `OK "PUTSCRIPT`)
+	p.Ask(`SETACTIVE "regex"`, `OK "SETACTIVE`)
 }

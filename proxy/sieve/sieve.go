@@ -3,7 +3,7 @@
 //
 // After login commands are still read one by one, because two of them must not reach the backend:
 // UNAUTHENTICATE would leave the session without a user on one side only, and STARTTLS belongs to the
-// connection with the frontend. Scripts pass as they come and are never held in memory.
+// connection with the frontend. Scripts pass as they come, unless they need the check in extensions.go.
 //
 // Known gaps: no SASL security layers; CHECKSCRIPT before login is refused.
 package sieve
@@ -31,12 +31,15 @@ type Config struct {
 	Referrals func(listener net.Addr) bool
 	// ProbeOnce queries the capabilities only of backends that are new or have failed.
 	ProbeOnce bool
+	// Replica returns a backend's replica, or "". It may be nil.
+	Replica func(mbox.Server) mbox.Server
 }
 
 // Server is a ManageSieve frontend: Serve, Shutdown, Sessions and Kick are login.Server's.
 type Server struct {
 	*login.Server
 	referrals func(net.Addr) bool
+	replica   func(mbox.Server) mbox.Server
 	caps      capTable
 	refresh   backend.Refresh // of caps
 	probeOnce bool
@@ -45,7 +48,7 @@ type Server struct {
 // New returns a server that listens on nothing yet, and begins to ask the backends what they can do.
 // Shutdown must be called to release it.
 func New(cfg Config) (*Server, error) {
-	s := &Server{referrals: cfg.Referrals, probeOnce: cfg.ProbeOnce}
+	s := &Server{referrals: cfg.Referrals, replica: cfg.Replica, probeOnce: cfg.ProbeOnce}
 	base, err := login.NewServer(cfg.Config, login.Protocol{
 		Name:    "sieve",
 		Service: backend.Sieve,
@@ -247,7 +250,7 @@ func (s *session) enter(account auth.Account) error {
 	if err := s.Say("OK\r\n"); err != nil {
 		return err
 	}
-	r := newRelay(s.Session, b, account.Name)
+	r := newRelay(s.Session, b, account.Name, s.srv.lackingOnReplica)
 	s.Pipe(b, r.up, r.down, r.farewell)
 	return errLeave
 }

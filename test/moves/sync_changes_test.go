@@ -233,3 +233,22 @@ func TestChangesWaitForTheReplica(t *testing.T) {
 	_ = t.Run("waiting", s.testWaiting) && t.Run("transfer", s.testTransfer) && t.Run("pipeline", s.testPipeline) &&
 		t.Run("one copy", s.testOneCopy)
 }
+
+func TestScriptThatTheReplicaWouldRefuse(t *testing.T) {
+	t.Parallel()
+	requireBarriers(t)
+	o := cyrus.Options{Users: []string{"kim"}, Conf: map[string][]string{"be2": {"sieve_extensions: fileinto"}}}
+	s := changeSite{uploadSite{modeSite{startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, o)}}}
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.ctl(t, "backend", "replica", "sync", s.be1.Server, "prefer")
+	s.wantProtected(t, "first")
+
+	kim := mailuser.User{Name: "kim"}
+	_, err := kim.Sieve(s.Addr("f1", "sieve"), `PUTSCRIPT "a" "require \"regex\"; keep;"`)
+	if err == nil || !strings.Contains(err.Error(), "replica lacks") {
+		t.Errorf("the script was not refused: %v", err)
+	}
+	_, err = kim.Sieve(s.Addr("f1", "sieve"), `PUTSCRIPT "a" "require \"fileinto\"; keep;"`)
+	noError(t, err)
+	s.wantProtected(t, "second")
+}

@@ -170,7 +170,8 @@ func (d *daemon) openSieve(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	srv, err := sieve.New(sieve.Config{Config: base, ProbeOnce: d.cfg.IMAP.ProbeInterval.Never(), Referrals: refers(c.Referrals, c.ReferralsOn)})
+	srv, err := sieve.New(sieve.Config{Config: base, ProbeOnce: d.cfg.IMAP.ProbeInterval.Never(), Referrals: refers(c.Referrals, c.ReferralsOn),
+		Replica: func(backend mbox.Server) mbox.Server { return d.node.State().Pair(backend).Replica() }})
 	if err != nil {
 		return nil, err
 	}
