@@ -11,8 +11,11 @@ func TestFormerReplicaBringsNoUserBack(t *testing.T) {
 		r.write(remove("user.u", by("2", srvA)))
 
 		v := r.m.View()
-		if got := v.DeletedElsewhere("user.u.shared", srvB); got != (version >= Version6) {
-			t.Errorf("version %d: the former replica's copy is stale: %v", version, got)
+		if got := v.Leftover("user.u", srvB); got != (version >= Version6) {
+			t.Errorf("version %d: a leftover is recorded: %v", version, got)
+		}
+		if !v.DeletedElsewhere("user.u.shared", srvB) {
+			t.Errorf("version %d: the former replica's copy is not stale", version)
 		}
 		if v.DeletedElsewhere("user.u", "c.example") {
 			t.Errorf("version %d: an unrelated backend's mailbox is stale", version)
