@@ -1,6 +1,8 @@
 package imap
 
 import (
+	"time"
+
 	"murder/internal/backend"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
@@ -14,4 +16,12 @@ func (srv *Server) recordResponse(server mbox.Server, tagged []byte) {
 	if status == imapwire.No && backend.IsSpoolError(text) {
 		srv.cfg.Backends.SpoolFailed(server, "", "NO "+text)
 	}
+}
+
+// lateSelect is how long a mailbox may take to open before its backend's spool is tested.
+const lateSelect = 3 * time.Second
+
+// suspectWhenLate finds hung storage while no mail arrives. Stop the timer when the backend has responded.
+func (srv *Server) suspectWhenLate(server mbox.Server) *time.Timer {
+	return time.AfterFunc(lateSelect, func() { srv.cfg.Backends.SpoolFailed(server, "", "") })
 }

@@ -65,9 +65,11 @@ func (s *session) selectAt(c *command, ext string, e mbox.Entry) (*exchange, err
 	}
 	x := &exchange{tag: c.tag, all: true, opens: &e, stall: s.cfg.Limits.BackendReply}
 	finishResync := s.watchResync(x, c.Rest(), e)
+	late := s.srv.suspectWhenLate(server)
 	err = s.ask(server, c.verb.idempotent, x, func(string) []byte {
 		return append(bytes.Clone(c.line), "\r\n"...)
 	})
+	late.Stop()
 	if err != nil {
 		return nil, err
 	}
