@@ -49,7 +49,10 @@ func (ss *session) ask(rc *recipient) reply {
 		ss.over = true
 		return replyInternal
 	}
+	late := ss.cfg.suspectWhenLate(rc)
 	rep := ss.offer(rc)
+	late.Stop()
+	ss.cfg.suspectAfter(rc, rep)
 	if rep.isSpoolError() {
 		ss.cfg.Backends.SpoolFailed(rc.route.Server, rc.route.User, rep.String())
 	}

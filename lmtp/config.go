@@ -128,6 +128,9 @@ type Config struct {
 	// SpoolDir holds messages that do not fit in memory; "" means the system's temporary directory.
 	SpoolDir string
 
+	// Suspect gets a user whose delivery is late or has failed in Cyrus. It must not block, and may be nil.
+	Suspect func(mbox.UserID, mbox.Server)
+
 	Limits  Limits
 	Recent  *recent.Log           // records replies by user; nil for none
 	Logger  *slog.Logger          // nil discards
@@ -149,6 +152,9 @@ func (c *Config) check() error {
 	}
 	if c.OnlyBackend == nil {
 		c.OnlyBackend = func(mbox.Server) bool { return false }
+	}
+	if c.Suspect == nil {
+		c.Suspect = func(mbox.UserID, mbox.Server) {}
 	}
 	if c.Replication == nil {
 		c.Replication = asynchronous{}

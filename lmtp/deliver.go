@@ -315,6 +315,7 @@ func (t *transfer) run(p *pool, g *group) *failure {
 		return nil
 	}
 
+	defer t.cfg.suspectWhenLate(g.rcpts...).Stop()
 	accepted := g.rcpts
 	var data reply
 	var f *failure

@@ -100,6 +100,9 @@ func (s *Server) probeRecipient(ctx context.Context, user mbox.UserID) (reply, e
 	}
 	defer c.quit()
 	defer context.AfterFunc(ctx, func() { c.conn.Close() })()
+	if deadline, limited := ctx.Deadline(); limited {
+		c.conn.SetDeadline(deadline)
+	}
 	rep, err = c.ask(c.mail(&envelope{}, 0))
 	if err != nil || !rep.is2xx() {
 		return rep, err

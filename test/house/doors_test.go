@@ -79,7 +79,7 @@ var doors = map[string]int{
 	"cluster/mailboxes/provision": 22,
 	"cluster/backends/mtawait":    7,
 	"cluster/pairs/syncrep":       27,
-	"cluster/users/userstatus":    9,
+	"cluster/users/userstatus":    10,
 
 	"cluster/mailboxes/nearquota": 3,
 	"cluster/pairs/supervisor":    29,

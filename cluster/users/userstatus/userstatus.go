@@ -73,12 +73,15 @@ type Service struct {
 	host    *service.Host
 	cfg     Config
 	started time.Time
+	stuck   stuckUsers
 }
 
 // Register adds the service to a node.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.started = h, cfg, time.Now()
-	h.Register(service.Service{Name: "user status", Findings: s.traceFindings, Calls: []service.Call{
+	s.stuck.users = map[mbox.UserID]*stuckUser{}
+	findings := func() []admin.Finding { return append(s.traceFindings(), s.stuckFindings()...) }
+	h.Register(service.Service{Name: "user status", Findings: findings, Calls: []service.Call{
 		callStatus.Handle(func(ctx context.Context, peer identity.Member, name string) (admin.UserStatus, error) {
 			if err := checkName(name); err != nil {
 				return admin.UserStatus{}, err

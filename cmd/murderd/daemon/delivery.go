@@ -60,7 +60,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 		Admins:          func() []string { return d.sameNames(d.current().LMTP.Admins) },
 		TrustedNetworks: trusted, Proxies: proxies, Accounts: d.accounts, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
-		NoTrace: !c.Trace, Recent: &d.userStatus.Recent,
+		NoTrace: !c.Trace, Recent: &d.userStatus.Recent, Suspect: d.userStatus.Suspect,
 		OnlyBackend: d.isOnlyBackend,
 		Limits: lmtp.Limits{
 			Connections: c.MaxConnections, PerSource: c.MaxPerAddress, BackendConns: c.MaxBackend, Recipients: c.MaxRecipients, Spool: c.MaxSpool,
