@@ -85,23 +85,7 @@ func (s *Server) probe(ctx context.Context) {
 	for round := 0; ; round++ {
 		var work sync.WaitGroup
 		for _, server := range s.refresh.Due(backends.Servers(), backends.State, probeEvery, s.probeOnce) {
-			work.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, probeLimit)
-				defer cancel()
-				var caps map[string]string
-				b, err := s.Open(ctx, server, "", func(_ context.Context, b *login.Backend, _ string) (err error) {
-					caps, err = readCaps(b)
-					return err
-				})
-				if err != nil {
-					s.caps.learn(server, nil)
-					return
-				}
-				s.caps.learn(server, caps)
-				s.refresh.Learned(server)
-				b.Say("LOGOUT\r\n")
-				b.Close()
-			})
+			work.Go(func() { s.queryCaps(ctx, server, probeLimit) })
 		}
 		work.Wait()
 		if round == 0 {
@@ -113,6 +97,26 @@ func (s *Server) probe(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// queryCaps reads a server's greeting, without a login.
+func (s *Server) queryCaps(ctx context.Context, server mbox.Server, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var caps map[string]string
+	b, err := s.Open(ctx, server, "", func(_ context.Context, b *login.Backend, _ string) (err error) {
+		caps, err = readCaps(b)
+		return err
+	})
+	if err != nil {
+		s.caps.learn(server, nil)
+		return
+	}
+
+	s.caps.learn(server, caps)
+	s.refresh.Learned(server)
+	b.Say("LOGOUT\r\n")
+	b.Close()
 }
 
 // readCaps reads a block of capabilities up to its OK.

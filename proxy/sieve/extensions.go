@@ -3,6 +3,7 @@ package sieve
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"slices"
 	"strings"
 
@@ -33,11 +34,18 @@ func (t *capTable) lacking(backend, other mbox.Server) []string {
 }
 
 // lackingOnReplica returns the extensions that a backend has, and its synchronous replica does not.
-func (s *Server) lackingOnReplica(backend mbox.Server) []string {
+// It asks the replica each time: scripts change rarely, and the periodic probe may not have seen a new server.
+func (s *Server) lackingOnReplica(ctx context.Context, backend mbox.Server) []string {
 	if s.replica == nil || !s.Config().Uploads.Synchronous(backend) {
 		return nil
 	}
-	return s.caps.lacking(backend, s.replica(backend))
+	replica := s.replica(backend)
+	if replica == "" {
+		return nil
+	}
+
+	s.queryCaps(ctx, replica, firstWait)
+	return s.caps.lacking(backend, replica)
 }
 
 // heldCommand is a whole command that has not been sent to the backend yet.

@@ -4,11 +4,13 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
@@ -42,7 +44,8 @@ type relay struct {
 	b    *login.Backend
 	user string
 	// lacking returns the extensions that the backend's synchronous replica does not have.
-	lacking func(mbox.Server) []string
+	lacking func(context.Context, mbox.Server) []string
+	missing atomic.Pointer[[]string] // its result for the latest refused script
 
 	mu      sync.Mutex // also held while a line is written to the client
 	changed sync.Cond
@@ -52,7 +55,7 @@ type relay struct {
 	out     *bufio.Writer
 }
 
-func newRelay(s *login.Session, b *login.Backend, user string, lacking func(mbox.Server) []string) *relay {
+func newRelay(s *login.Session, b *login.Backend, user string, lacking func(context.Context, mbox.Server) []string) *relay {
 	r := &relay{s: s, b: b, user: user, lacking: lacking, out: bufio.NewWriter(s)}
 	r.changed.L = &r.mu
 	return r
@@ -102,7 +105,7 @@ func (r *relay) command(w *bufio.Writer, line []byte) error {
 	k, args := classify(string(line))
 	var lacking []string
 	if k == upload {
-		k, lacking = r.admit(), r.lacking(r.b.Server())
+		k, lacking = r.admit(), r.lacking(r.s.Ctx, r.b.Server())
 	}
 	send := func(dst io.Writer) error { return r.copyCommand(dst, line, args, k.forwarded()) }
 
@@ -113,6 +116,7 @@ func (r *relay) command(w *bufio.Writer, line []byte) error {
 		}
 		if held.requiresAny(lacking) {
 			k = unsupported
+			r.missing.Store(&lacking)
 		}
 		send = func(dst io.Writer) error { _, err := dst.Write(held.data); return err }
 	}
@@ -235,7 +239,7 @@ func (r *relay) answerLocked() error {
 			response = no("TRYLATER", "The server of your scripts has no working replica")
 		case unsupported:
 			response = no("", "The script must not require these extensions, which your server's replica lacks: "+
-				strings.Join(r.lacking(r.b.Server()), " "))
+				strings.Join(*r.missing.Load(), " "))
 		default:
 		}
 		r.pending = r.pending[1:]
