@@ -15,6 +15,7 @@ import (
 	"murder/internal/cyrusadmin"
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // A barrier shows that sync_client has processed its log, but not that a message was in it. Cyrus only writes to syslog if it
@@ -29,6 +30,9 @@ var ErrLacking = errors.New("Cyrus has not replicated all changes")
 
 // readBatch is how many mailboxes a caller reads in one turn. Callers share one connection to each server.
 const readBatch = 50
+
+// deletionTime is how long the map may keep a mailbox that Cyrus has deleted or renamed.
+const deletionTime = 2 * time.Second
 
 // suspicions are reasons to doubt the next barrier, for all its callers. barriers.mu guards them.
 type suspicions struct {
@@ -103,10 +107,14 @@ func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *b
 		large = append(large, allPostable)
 	}
 
-	lacking, err := s.lacking(ctx, backend, b, names)
+	lacking, none, err := s.lacking(ctx, backend, b, names)
+	if err == nil && none {
+		err = s.checkVanished(ctx, backend, unseen)
+	}
 	for i := 0; i < len(large) && err == nil && len(lacking) == 0; i++ {
 		lacking, err = b.checks.share(ctx, large[i], called, func() ([]mbox.Name, error) {
-			return s.lacking(ctx, backend, b, s.expand(backend, large[i]))
+			lacking, _, err := s.lacking(ctx, backend, b, s.expand(backend, large[i]))
+			return lacking, err
 		})
 	}
 	if refusal, refused := errors.AsType[*imapclient.StatusError](err); refused {
@@ -121,6 +129,21 @@ func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *b
 	}
 	return fmt.Sprintf("mail in %s was not in its sync log; check that all Cyrus services have sync_log, and that "+
 		"configdirectory is writable and not full", admin.Few(lacking)), nil
+}
+
+// checkVanished is for a backend that has none of the compared mailboxes. Unless they were deleted or renamed, it has lost its
+// list of them, and cannot replicate the mail that it has just stored.
+func (s *Service) checkVanished(ctx context.Context, backend mbox.Server, unseen []mbox.Stored) error {
+	inMap := func(mail mbox.Stored) bool {
+		return !mail.IsChange() && !mail.Subtree && isAt(s.host.State(), backend, mail.Mailbox)
+	}
+	if slices.ContainsFunc(unseen, inMap) {
+		sleep.For(ctx, deletionTime)
+	}
+	if i := slices.IndexFunc(unseen, inMap); i >= 0 {
+		return fmt.Errorf("%s has lost %s", backend, unseen[i].Mailbox)
+	}
+	return nil
 }
 
 // suspectNames returns the mailboxes that a caller compares by itself, and the roots of the trees that are too large for that.
@@ -221,18 +244,21 @@ func (c *sharedChecks) count(root mbox.Name, callers int) *sharedCheck {
 }
 
 // lacking returns the mailboxes in which the backend has mail that replication does not bring to the replica.
-func (s *Service) lacking(ctx context.Context, backend mbox.Server, b *barriers, names []mbox.Name) ([]mbox.Name, error) {
+// It also reports whether the backend has none of those named.
+func (s *Service) lacking(ctx context.Context, backend mbox.Server, b *barriers, names []mbox.Name) (_ []mbox.Name, none bool, _ error) {
 	found, err := diff.Comparison{
 		Test: diff.HasMail,
 		Read: func(ctx context.Context, names []mbox.Name) (_, _ diff.Positions, _ error) {
-			return s.readBoth(ctx, backend, b, names)
+			atBackend, atReplica, err := s.readBoth(ctx, backend, b, names)
+			none = len(atBackend) == 0
+			return atBackend, atReplica, err
 		},
 		Wait: func(ctx context.Context) error {
 			_, err := s.pass(ctx, backend, b, ownersOf(names))
 			return err
 		},
 	}.Run(ctx, names)
-	return found.Names(), err
+	return found.Names(), none, err
 }
 
 // ownersOf makes a barrier wait for the owners of some mailboxes, without logging those.

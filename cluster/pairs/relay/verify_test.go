@@ -84,7 +84,7 @@ func TestComparisonForADelivery(t *testing.T) {
 			s.clients.put("be2", replica)
 			b := &barriers{reading: make(chan struct{}, 1), writing: true, log: barrierLog{passed: 1}} // the next passes at once
 
-			lacking, err := s.lacking(t.Context(), "be1", b, []mbox.Name{paircases.Mailbox})
+			lacking, _, err := s.lacking(t.Context(), "be1", b, []mbox.Name{paircases.Mailbox})
 			if got := paircases.ResultOf(b.log.wanted > 0, len(lacking) > 0); got != c.HasMail || err != nil {
 				t.Errorf(safety.Violation+"%s, %v; want %s", got, err, c.HasMail)
 			}
