@@ -79,6 +79,7 @@ type comparison struct {
 	reused                 supervisor.Names // see differences.reused
 	complete               bool             // a sweep has ended since the replica was last away
 	verified               bool             // and the replica has since caught up with all that it found
+	hasAllNames            bool             // it has each mailbox that a sweep since the backend's last outage has found
 }
 
 func (d differences) sum(elsewhere func(mbox.Name) bool) (c comparison) {
@@ -318,6 +319,7 @@ func (c *comparer) publish(v *fsm.View, reused supervisor.Names) {
 	found.verified = found.complete && found.diverged.Count == 0 && (found.oldest.IsZero() || found.oldest.After(c.swept))
 	c.mu.Lock()
 	defer c.unlockAndReport()
+	found.hasAllNames = !c.due.IsZero() && !c.spoolBack.Load() && len(c.diffs.lacking(c.due.Add(time.Millisecond-sweepEvery))) == 0
 	if found.diverged.Count > c.found.diverged.Count && len(c.progress.seen.Refused) > 0 {
 		c.due = time.Time{} // Cyrus has also dropped the rest of the refused mailbox's batch
 	}

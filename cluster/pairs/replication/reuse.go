@@ -4,20 +4,25 @@ import (
 	"context"
 
 	"murder/cluster/consensus/lineage"
+	"murder/fsm"
 	"murder/internal/mbox"
 )
 
 // beforeLostReuse keeps a point's log index where it was while the replica has an earlier owner's mailbox under a name that has
 // been reused since. Markers also pass changes that were lost with the sync log, and a failover doubts only names that have
 // changed after the index.
+//
+// It also keeps that of a synchronous pair until the comparison after a restart, because a crash can leave a new mailbox unlogged
+// (Cyrus: mboxlist.c, mboxlist_createmailbox). A failover then knows that it was never acknowledged.
 func (w *watcher) beforeLostReuse(ctx context.Context, p Point) Point {
 	w.mu.Lock()
 	since, stuck := w.point.Index, w.point.Diverged
+	uncompared := w.point.Interrupted && !w.found.hasAllNames
 	w.mu.Unlock()
 	if since == 0 { // only a full comparison sets the first point
 		return p
 	}
-	if stuck { // the comparison may clear that before the caller stores the point
+	if stuck || uncompared && w.host.State().SyncMode(w.backend) != fsm.SyncOff { // the comparison may clear that before the caller stores the point
 		p.Index = since
 	} else if names := lineage.ReusedRoots(w.host.State(), w.backend, since); len(names) > 0 && !w.hasNoNamesakes(ctx, names) {
 		p.Index = since
