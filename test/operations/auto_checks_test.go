@@ -18,6 +18,7 @@ import (
 const (
 	misplaced  = "a backend fails over when it must not, or does not when it must"
 	stillUsed  = "a frontend keeps storing mail on a server that was replaced"
+	unserved   = "a user of a protected pair stays without mail"
 	leftBehind = "the server in use lacks an acknowledged message"
 )
 

@@ -4,6 +4,7 @@ package operations
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -94,5 +95,25 @@ func (u *unattendedSite) awaitStep(step string) {
 		return slices.ContainsFunc(u.pairs(), func(p pair) bool { return p.Job != nil && p.Job.Step == step })
 	}) {
 		u.giveUp(misplaced, "no job reaches the step "+step)
+	}
+}
+
+// checkOutages fails if a user has had no mail for a minute, and doctor neither names them nor finds something urgent.
+func (u *unattendedSite) checkOutages() {
+	if user, age := u.mtas.longestOutage(); u.outageLimit > 0 && age > u.outageLimit {
+		u.giveUp(unserved, fmt.Sprint(user, " has had none for ", age.Round(time.Second)))
+	}
+
+	var user string
+	reported := await(stepLimit, func() bool { // mail may be about to flow again
+		var age time.Duration
+		if user, age = u.mtas.longestOutage(); age < time.Minute {
+			return true
+		}
+		findings, err := query[[]admin.Finding](u.site, "doctor")
+		return err != nil || slices.ContainsFunc(findings, func(f admin.Finding) bool { return f.Urgency == admin.UrgencyNow || f.Subject == user })
+	})
+	if !reported {
+		u.giveUp(untold, user+" has had no mail for a minute")
 	}
 }

@@ -3,6 +3,7 @@
 package operations
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -22,6 +23,7 @@ const (
 type mtas struct {
 	sent     atomic.Int64
 	stopping atomic.Bool
+	began    time.Time
 
 	mu       sync.Mutex
 	accepted []acceptance
@@ -34,16 +36,20 @@ type acceptance struct {
 }
 
 func (s *site) startMTAs() *mtas {
-	m := &mtas{}
+	m := &mtas{began: time.Now()}
 	for _, earlier := range s.messages {
 		m.accepted = append(m.accepted, acceptance{id: earlier.id, user: earlier.owner.name})
 	}
+	m.addSenders(s)
+	return m
+}
+
+func (m *mtas) addSenders(s *site) {
 	for _, frontend := range frontends {
 		for user := range s.people {
 			go m.send(s, s.cluster.Addr(frontend, "lmtp"), user)
 		}
 	}
-	return m
 }
 
 func (m *mtas) send(s *site, addr, user string) {
@@ -92,4 +98,18 @@ func (m *mtas) awaitMail(user string, after time.Time) (first time.Time) {
 		fail(stopped, "mail for "+user+" is deferred")
 	}
 	return first
+}
+
+// longestOutage returns the user whose last acknowledged message is the oldest, and its age.
+func (m *mtas) longestOutage() (user string, age time.Duration) {
+	last := map[string]time.Time{}
+	for _, a := range m.acknowledged() {
+		last[a.user] = cmp.Or(a.at, m.began)
+	}
+	for name, at := range last {
+		if time.Since(at) > age {
+			user, age = name, time.Since(at)
+		}
+	}
+	return user, age
 }

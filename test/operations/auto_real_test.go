@@ -3,8 +3,11 @@
 package operations
 
 import (
+	"slices"
 	"testing"
 	"time"
+
+	"murder/cluster/admin"
 )
 
 // A synchronous pair fails over and rejoins without a fence program or an operator, and loses no acknowledged mail.
@@ -14,6 +17,46 @@ func TestUnattended(t *testing.T) {
 		defer reserveHosts(t)()
 		run(bin, sc).report(t)
 	})
+}
+
+// TestUnattendedSeeds plays the scripts of TestUnattendedGrayFailures on real Cyrus: one, or new ones for MURDER_SOAK.
+func TestUnattendedSeeds(t *testing.T) {
+	bin := programs(t)
+	eachSeed(t, []uint64{1}, 2, func(t *testing.T, from uint64) { play(t, bin, generateGrayFailures(from)) })
+}
+
+// TestUnattendedSlowDisk offers more mail than be1's disk can take, for a minute or MURDER_SOAK. It must never count as failing.
+func TestUnattendedSlowDisk(t *testing.T) {
+	bin := programs(t)
+	defer reserveHosts(t)()
+	withSiteOn(&realPlatform{bin: bin, inMemory: true}, config{"hosts": "agents", "replicas": "1", "sync": "prefer"}, func(s *site) {
+		u, backend := s.leaveUnattended(), s.server("be1")
+		defer u.mtas.stopping.Store(true)
+		u.degraded[backend.Name] = []func(){backend.machine.(realMachine).slowStorage(50 * time.Millisecond)}
+		u.unreadable[backend.Name] = true
+		defer u.endDegradation(backend.Name)
+		for range 3 {
+			u.mtas.addSenders(s)
+		}
+
+		rounds, protected := 0, 0
+		for end := time.Now().Add(duration(t, "MURDER_SOAK", time.Minute)); time.Now().Before(end); rounds++ {
+			time.Sleep(5 * time.Second)
+			u.checkOutages()
+			findings, err := query[[]admin.Finding](s, "doctor")
+			must(err)
+			if slices.ContainsFunc(findings, func(f admin.Finding) bool { return f.Outage }) {
+				u.giveUp(misplaced, "a slow backend counts as failing")
+			}
+			if u.pairOf(backend).Protected {
+				protected++
+			}
+		}
+		t.Logf("protected in %d of %d rounds, with %d messages acknowledged", protected, rounds, len(u.mtas.acknowledged()))
+
+		u.play(step{"expect-failovers", "0"})
+		u.conclude()
+	}).report(t)
 }
 
 // How long after the configured wait does mail flow again, when hosts lose power under load? It reports the slowest user.

@@ -28,7 +28,10 @@ var unattendedVerbs = map[string]int{
 	"lock-users":    2, // SERVER USERS
 	"block-witness": 1, // the agent of SERVER cannot write its records
 	"lose-list":     1, // SERVER restarts without its list of mailboxes
+	"stall-client":  1, // USER has a session that does not read a mailbox's updates
 	"await-step":    1, // of a failover
+
+	"limit-outages": 1, // SECONDS that a user may go without mail from now on, or 0 for any time
 
 	"expect-critical":  1, // SERVER
 	"expect-failover":  1, // SERVER
@@ -120,31 +123,60 @@ func generateGrayFailures(from uint64) script {
 	w := newFaultWriter(from)
 	w.config["sync"] = "prefer" // require defers mail until the old server has rejoined
 	pair := [][2]string{{"be1", "be3"}, {"be2", "be4"}}[w.random.IntN(2)]
-	for round := range 2 {
-		backend, replica := pair[0], pair[1]
-		switch coordinator := w.oneOf(coordinators...); w.random.IntN(4) {
-		case 0:
-			w.add("block-witness", replica)
-		case 1:
-			w.add("drop", coordinator, replica)
-		case 2:
-			w.add("drop", replica, coordinator)
-		}
-		w.run(40, 60)
-		w.add("expect-protected")
+	w.grayFailure(pair[0], pair[1], 1)
 
-		fault := w.oneOf("hang-storage", "lose-list", "lose", "suspend")
-		w.add(fault, backend)
-		w.run(5, 5)
-		w.add("expect-critical", backend)
-		w.run(55, 55)
-		w.add("expect-mail")
-		w.add("expect-failovers", fmt.Sprint(round+1))
-		w.add("restore", "all")
-		w.add("expect-protected")
-		pair = [2]string{replica, backend}
+	if w.random.IntN(4) == 0 {
+		w.lostTakeover(pair[1], pair[0])
+	} else {
+		w.grayFailure(pair[1], pair[0], 2)
 	}
 	return w.script
+}
+
+// grayFailure weakens a pair, and then lets its backend fail. Another node may fail during the takeover.
+func (w *faultWriter) grayFailure(backend, replica string, failovers int) {
+	w.add("limit-outages", "60")
+	second := ""
+	switch coordinator := w.oneOf(coordinators...); w.random.IntN(6) {
+	case 0:
+		w.add("block-witness", replica)
+	case 1:
+		w.add("drop", coordinator, replica)
+	case 2:
+		w.add("drop", replica, coordinator)
+	case 3:
+		w.add("stall-client", w.oneOf(userNames[:3]...))
+	default:
+		second = w.oneOf(coordinator, coordinator, w.oneOf(frontends...))
+	}
+	w.run(40, 60)
+	w.add("expect-protected")
+
+	w.add(w.oneOf("hang-storage", "lose-list", "lose", "suspend"), backend)
+	w.run(5, 5)
+	w.add("expect-critical", backend)
+	if second != "" {
+		w.add("limit-outages", "120") // a new leader starts its wait again
+		w.run(5, 20)
+		w.add(w.oneOf("lose", "suspend"), second)
+	}
+
+	w.run(55, 55)
+	w.add("expect-mail")
+	w.add("expect-failovers", fmt.Sprint(failovers))
+	w.add("restore", "all")
+	w.add("expect-protected")
+}
+
+// lostTakeover loses the replica during a takeover. Users who have switched must wait for it, so only doctor is checked.
+func (w *faultWriter) lostTakeover(backend, replica string) {
+	w.add("limit-outages", "0")
+	w.add("lose", backend)
+	w.run(20, 26)
+	w.add(w.oneOf("lose", "suspend"), replica)
+	w.run(1, 20)
+	w.add("restore", backend)
+	w.run(60, 60)
 }
 
 // generateBadLinks has slow hosts, short pauses, and bad links of a coordinator and a frontend. Every backend keeps working.

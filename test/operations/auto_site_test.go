@@ -20,6 +20,7 @@ type unattendedSite struct {
 	off, suspended map[string]bool
 	degraded       map[string][]func() // what ends each host's faults of degrade
 	unreadable     map[string]bool
+	outageLimit    time.Duration // see limit-outages
 }
 
 // runUnattended plays a script of unattendedVerbs.
@@ -79,6 +80,10 @@ func (u *unattendedSite) play(st step) {
 		u.degrade(st)
 	case "lose-list":
 		u.loseList(u.server(last))
+	case "stall-client":
+		u.platform.stallClient(u.site, u.people[last])
+	case "limit-outages":
+		u.outageLimit = time.Duration(number) * time.Second
 	case "await-step":
 		u.awaitStep(last)
 	default:
@@ -123,6 +128,7 @@ func (u *unattendedSite) run(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(min(time.Until(end), 3*time.Second))
 		u.checkHomes()
+		u.checkOutages()
 	}
 }
 

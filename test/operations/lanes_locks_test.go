@@ -5,7 +5,6 @@ package operations
 import (
 	"bufio"
 	"fmt"
-	"strings"
 	"time"
 
 	"murder/test/kit/imapline"
@@ -43,18 +42,14 @@ func begin(c *imapline.Conn, command string) (tag string) {
 
 // Cyrus writes 20 MB of updates while it holds the user's lock.
 func (s laneSite) closesSessionsAmongUpdates() {
-	const user, messages = 14, 2000
+	const user = 14
 	writer, reader, downloader := s.user(user), s.user(user), s.user(user)
-	must(mailuser.Fill(writer, "INBOX", "updates", messages, 200))
+	must(mailuser.Fill(writer, "INBOX", "updates", updatedMessages, 200))
 	for _, c := range []*imapline.Conn{writer, reader, downloader} {
 		runAll(c, "SELECT INBOX")
 	}
 
-	var keywords []string
-	for i := range 95 { // a mailbox takes 100
-		keywords = append(keywords, fmt.Sprintf("k%099d", i))
-	}
-	runAll(writer, "STORE 1:* +FLAGS.SILENT ("+strings.Join(keywords, " ")+")")
+	runAll(writer, storeLongKeywords())
 	download := begin(downloader, "FETCH 1:* (FLAGS BODY.PEEK[])")
 
 	s.staysProtected(func() {

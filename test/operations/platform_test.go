@@ -24,6 +24,7 @@ type platform interface {
 	// dir is for files that the operator saves.
 	dir() string
 	dataDir(node string) string
+	stallClient(s *site, user *person)
 	logs(lines int) string
 	// watchLogs sends the node's ID for each new line with a text in a coordinator's log, until ctx ends.
 	watchLogs(ctx context.Context, text string) <-chan string

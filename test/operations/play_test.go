@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -34,7 +35,8 @@ func playWith(t *testing.T, run func(script) outcome, sc script) outcome {
 		return o
 	}
 	sc.steps = sc.steps[:o.ran]
-	if o.failure.kind != brokenTest {
+	expects := slices.ContainsFunc(sc.steps, func(st step) bool { return strings.HasPrefix(st[0], "expect-") }) // fails without its cause
+	if o.failure.kind != brokenTest && !expects {
 		end := time.Now().Add(duration(t, "MURDER_SHRINK", 2*time.Minute))
 		sc = shrink(sc, func(trial script) (int, bool) {
 			if time.Now().After(end) {

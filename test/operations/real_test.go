@@ -27,6 +27,8 @@ import (
 
 // realPlatform runs the programs in bin, and real Cyrus.
 type realPlatform struct {
+	stalledClients []*imapline.Conn
+
 	bin     string
 	net     *loopback.Net
 	cluster *harness.Cluster
@@ -235,6 +237,9 @@ func (p *realPlatform) watchLogs(ctx context.Context, text string) <-chan string
 }
 
 func (p *realPlatform) close() {
+	for _, c := range p.stalledClients {
+		c.Close()
+	}
 	if p.rig != nil {
 		p.rig.Close()
 	}

@@ -148,6 +148,9 @@ func (p *simPlatform) dial(addr string) (net.Conn, error) {
 	return p.clients.Dial(ctx, addr)
 }
 
+// stallClient has nothing to do: the simulated Cyrus holds no lock while it writes.
+func (*simPlatform) stallClient(*site, *person) {}
+
 // sysctl has nothing to do: a simulated connection always times out as the printed settings have it.
 func (p *simPlatform) sysctl(_, _ string) {}
 
