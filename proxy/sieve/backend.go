@@ -115,7 +115,7 @@ func (s *Server) queryCaps(ctx context.Context, server mbox.Server, limit time.D
 
 	s.caps.learn(server, caps)
 	s.refresh.Learned(server)
-	b.Say("LOGOUT\r\n")
+	_ = b.Say("LOGOUT\r\n") // it is closed in any case
 	b.Close()
 }
 
