@@ -18,7 +18,7 @@ func newMailboxDeleteCopy(c *ctl) *cobra.Command {
 		Use: "delete-copy MAILBOX --at BACKEND", Short: "Delete a copy of a mailbox that the map does not use", Args: cobra.ExactArgs(1),
 		Long: "Permanently deletes MAILBOX and all mailboxes below it on BACKEND, for example after a conflict or an\n" +
 			"interrupted move. It first checks that the map names another machine, that this machine and its\n" +
-			"replica have every message of the copy now, and that SERVER does not replicate to it.\n" +
+			"replica have every message of the copy now, and that BACKEND does not replicate to it.\n" +
 			"Run this on a coordinator that has move.authname.",
 		Example: "  murderctl mailbox delete-copy user.jane --at be1.example.org\n" +
 			"  murderctl mailbox delete-copy user.jane --at be1.example.org --yes",
