@@ -62,7 +62,7 @@ func writeFile(t *testing.T, file, text string) {
 
 func addPackage(t *testing.T, dir, name string, failures int, statement string) {
 	t.Helper()
-	writeFile(t, filepath.Join(dir, "go.mod"), "module murder\n\ngo 1.26\n")
+	writeFile(t, filepath.Join(dir, "go.mod"), "module murder\n\ngo 1.27\n")
 	writeFile(t, filepath.Join(dir, name, "sample.go"), sampleProduct)
 	writeFile(t, filepath.Join(dir, name, "sample_test.go"), fmt.Sprintf(sampleTest, failures, statement))
 }

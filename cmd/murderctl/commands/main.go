@@ -140,7 +140,7 @@ func newRoot(on *network.Network) *cobra.Command {
 	root.AddCommand(commands(&c)...)
 	groupByTask(root)
 	explainArguments(root)
-	clidoc.SummaryFirst(root)
+	clidoc.FormatHelp(root)
 	root.AddCommand(newVersion(), clidoc.Command(root, "8"))
 	return root
 }
