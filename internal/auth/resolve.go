@@ -243,10 +243,8 @@ func (m *Mechanisms) administers(a Account, user string) bool {
 }
 
 func domainOf(name string) string {
-	if i := strings.LastIndexByte(name, '@'); i >= 0 {
-		return name[i+1:]
-	}
-	return ""
+	_, domain, _ := strings.CutLast(name, "@")
+	return domain
 }
 
 // allowedFrom reports whether each of the account's lists of networks contains an address. An entry that is

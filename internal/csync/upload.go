@@ -134,13 +134,12 @@ func (u *Uploader) endCommand() {
 
 // reserve sends a command of its own. Mailboxes that were added to the client's would be searched for all its GUIDs.
 func (u *Uploader) reserve(args string) {
-	const key = ") GUID ("
-	at := strings.LastIndex(args, key)
-	if at < 0 {
+	_, list, found := strings.CutLast(args, ") GUID (")
+	if !found {
 		return
 	}
 	partition, _, _ := strings.Cut(args, " ")
-	guids, _, _ := strings.Cut(args[at+len(key):], ")")
+	guids, _, _ := strings.Cut(list, ")")
 	r := u.policy.Reserve(partition, strings.Fields(guids))
 	if len(r.GUIDs) == 0 {
 		return

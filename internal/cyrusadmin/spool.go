@@ -28,9 +28,9 @@ func (c *Client) TryOpen(ctx context.Context, name mbox.Name) (partition string,
 
 	untagged, err := c.conn.RunContext(ctx, "GETMETADATA "+imapwire.Astring(string(ext))+" "+partitionEntry)
 	for _, line := range untagged {
-		at := strings.LastIndex(line, partitionEntry) // the mailbox's name can contain it too
-		if at >= 0 && !strings.HasSuffix(line, " NIL)") {
-			partition = strings.Trim(line[at+len(partitionEntry):], `" ()`)
+		_, value, found := strings.CutLast(line, partitionEntry) // the mailbox's name can contain it too
+		if found && !strings.HasSuffix(line, " NIL)") {
+			partition = strings.Trim(value, `" ()`)
 		}
 	}
 	return partition, err

@@ -32,12 +32,12 @@ func deletedTree(ns mbox.Namespace, name mbox.Name) (domain, top, local string) 
 func AsCopy(ns mbox.Namespace, name mbox.Name) (Copy, bool) {
 	domain, top, _ := deletedTree(ns, name)
 	rest, deleted := strings.CutPrefix(string(name), top)
-	dot := strings.LastIndexByte(rest, '.')
-	at, err := strconv.ParseUint(rest[dot+1:], 16, 32)
-	if !deleted || dot < 1 || err != nil || len(rest)-dot != 9 {
+	original, stamp, _ := strings.CutLast(rest, ".")
+	at, err := strconv.ParseUint(stamp, 16, 32)
+	if !deleted || original == "" || err != nil || len(stamp) != 8 {
 		return Copy{}, false
 	}
-	return Copy{mbox.Entry{Name: name}, mbox.Name(domain + rest[:dot]), time.Unix(int64(at), 0).UTC()}, true
+	return Copy{mbox.Entry{Name: name}, mbox.Name(domain + original), time.Unix(int64(at), 0).UTC()}, true
 }
 
 // Deleted returns the kept copies of a mailbox and of those below it, the newest first. For "user" it returns none,

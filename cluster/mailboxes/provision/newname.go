@@ -79,8 +79,8 @@ func (d directory) splitName(typed string, shared bool) (domain string, levels [
 	if d.ns.Virtual {
 		if before, after, ok := strings.Cut(typed, "!"); ok && (shared || strings.HasPrefix(after, "user.")) {
 			domain, typed = before, after
-		} else if at := strings.LastIndexByte(typed, '@'); at >= 0 && at < len(typed)-1 {
-			domain, typed = typed[at+1:], typed[:at]
+		} else if before, after, _ := strings.CutLast(typed, "@"); after != "" {
+			domain, typed = after, before
 		}
 	}
 

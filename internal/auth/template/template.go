@@ -74,10 +74,7 @@ func others(more string) string {
 // For returns the values for a user.
 func For(user, protocol string) Values {
 	// Cyrus: libsasl splits at the last "@".
-	name, domain := user, ""
-	if i := strings.LastIndexByte(user, '@'); i >= 0 {
-		name, domain = user[:i], user[i+1:]
-	}
+	name, domain, _ := strings.CutLast(user, "@")
 	return Values{'u': user, 'n': name, 'd': domain, 's': protocol}
 }
 
