@@ -59,8 +59,8 @@ func TestSignOnMistakes(t *testing.T) {
 		"[users.sql.a]\nurls = [\"postgres://u:secret@x/y\"]\nquery = \"SELECT password WHERE u = '%u'\"": "users.sql.a.urls: contains a password",
 		"[users.sql.a]\nurls = [\"postgres://u@x/y\"]\nquery = \"SELECT password WHERE u = '%u\"":         "is not closed",
 		"[users]\norder = [\"ldap.b\"]\n[users.ldap.a]\n" + ldap + "filter = \"(uid=%u)\"":                `lists "ldap.b", which is not configured; there are ldap.a`,
-		"[users]\nremember = \"5\"":              `"5" is not a duration`,
-		"[users]\ncertificate_name = [\"name\"]": `"name" is not valid: want email, upn, uid or cn`,
+		"[users]\nremember = \"5\"":                                                                       `"5" is not a duration`,
+		"[users]\ncertificate_name = [\"name\"]":                                                          `"name" is not valid: want email, upn, uid or cn`,
 	} {
 		_, err := Parse([]byte("[node]\nid = \"f1\"\n"+text), "murderd.toml")
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -78,8 +78,8 @@ func TestDifferences(t *testing.T) {
 func TestLagText(t *testing.T) {
 	at := time.Unix(1700000000, 0)
 	for want, lag := range map[string]supervisor.Lag{
-		"behind by an unknown amount": {Measured: at, Complete: true},
-		"at most 3s behind":           {Reached: at, Seconds: 3},
+		"behind by an unknown amount":                                         {Measured: at, Complete: true},
+		"at most 3s behind":                                                   {Reached: at, Seconds: 3},
 		"at most 1m0s behind, lacking at least 1 message of 1 user":           {Reached: at, Seconds: 60, Users: 1, Messages: 1},
 		"at most 1m0s behind, lacking at least 5 messages of 2 users":         {Reached: at, Seconds: 60, Users: 2, Messages: 5},
 		"behind by an unknown amount, lacking at least 5 messages of 2 users": {Reached: at, Users: 2, Messages: 5, Diverged: supervisor.Names{Count: 2}},

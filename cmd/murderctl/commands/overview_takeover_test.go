@@ -13,7 +13,7 @@ func TestStatusStatesTheStepOfAFailover(t *testing.T) {
 	for want, s := range map[string]pairstatus.Status{
 		"its failover to r is at the step preparing":   {Replica: "r", FailingOver: true, Job: running},
 		"its failover to r has stopped before its end": {Replica: "r", FailingOver: true, Job: failed},
-		"r has taken over":                             {Replica: "r"},
+		"r has taken over": {Replica: "r"},
 	} {
 		if got := describeTakeover(s); got != want {
 			t.Errorf("got %q, want %q", got, want)
