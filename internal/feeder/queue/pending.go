@@ -58,17 +58,22 @@ func (q *Queue) Failing(id mbox.UserID) bool {
 }
 
 // Stalled returns those of the owners whose batches have been running or failing since before a time, sorted. No owners means all.
-// It returns none if many are stalled, because the cause is then not theirs.
+// It returns none if the cause is probably not theirs: very many are stalled, or several with no other batch confirmed since.
 func (q *Queue) Stalled(owners []mbox.UserID, before time.Time) (stalled []mbox.UserID) {
-	count := 0
+	count, sinceSuccess := 0, 0
 	for id, since := range q.attempted {
 		if !since.Before(before) {
 			continue
 		}
+
 		count++
-		if count > maxRetries {
+		if !since.Before(q.succeeded) {
+			sinceSuccess++
+		}
+		if count > maxStalled || sinceSuccess > maxRetries {
 			return nil
 		}
+
 		if len(owners) == 0 || slices.Contains(owners, id) {
 			stalled = append(stalled, id)
 		}

@@ -17,6 +17,8 @@ const (
 	maxBatches = 16
 	// A backlog and failing owners leave lanes for the changes that clients wait for.
 	maxBackground, maxRetries = 8, 4
+	// More than maxStalled owners have a common cause even while other batches succeed, as flags do on a full disk.
+	maxStalled = 32
 	// settleTime lets a command log all its entries. The last one of a COPY saves the upload (index.c, index_copy).
 	settleTime = 50 * time.Millisecond
 
@@ -49,6 +51,7 @@ type Batch struct {
 	Retry  bool // the previous attempt has failed
 
 	end        uint64
+	began      time.Time
 	background bool
 }
 
@@ -63,6 +66,7 @@ type Queue struct {
 	urgent    []mbox.UserID // those that are wanted
 	dueUpTo   uint64
 	attempted map[mbox.UserID]time.Time // when the first batch began that is not confirmed
+	succeeded time.Time                 // when the latest successful batch began
 
 	running, background, retries int
 }
@@ -183,6 +187,7 @@ func (q *Queue) orderedEnd() (end uint64) {
 
 func (q *Queue) begin(b Batch, now time.Time) Batch {
 	slices.Sort(b.Owners)
+	b.began = now
 	var items []*item
 	for _, id := range b.Owners {
 		o := q.owners[id]
@@ -224,6 +229,10 @@ func (q *Queue) count(b Batch, n int) {
 // Finish ends a batch. The caller must first add all that has been logged since.
 func (q *Queue) Finish(b Batch, succeeded bool, now time.Time) {
 	q.count(b, -1)
+	if succeeded && b.began.After(q.succeeded) {
+		q.succeeded = b.began
+	}
+
 	var items []*item
 	for _, id := range b.Owners {
 		items = append(items, q.owners[id].items...)

@@ -284,3 +284,34 @@ func TestFailingOwnerIsNamedAndSpacedOut(t *testing.T) {
 		t.Errorf("many are stalled, but %q are blamed", got)
 	}
 }
+
+// With the mode require, a late barrier that names no owner defers the mail of the whole backend.
+func TestStalledOwnersAreNamedWhileOthersSucceed(t *testing.T) {
+	q, now := New(marker), start
+	attempt := func(user string, succeeded bool) {
+		q.Add(entry(t, "MAILBOX user."+user), now)
+		q.Want([]mbox.UserID{mbox.UserID(user)}, q.Position())
+		now = now.Add(time.Millisecond)
+		for b, ok := q.Next(now); ok; b, ok = q.Next(now) {
+			q.Finish(b, succeeded && !b.Retry, now)
+		}
+	}
+
+	for i := range maxStalled {
+		attempt(fmt.Sprint("u", i), false)
+	}
+	if got := q.Stalled(nil, now.Add(time.Second)); got != nil {
+		t.Errorf("nothing has succeeded, but %q are blamed", got)
+	}
+
+	attempt("healthy", true)
+	if got := q.Stalled(nil, now.Add(time.Second)); len(got) != maxStalled {
+		t.Errorf("after a success: %q, want %d owners", got, maxStalled)
+	}
+
+	attempt("another", false)
+	attempt("healthy", true)
+	if got := q.Stalled(nil, now.Add(time.Second)); got != nil {
+		t.Errorf("too many are stalled, but %q are blamed", got)
+	}
+}
