@@ -128,7 +128,7 @@ func TestNagiosFailures(t *testing.T) {
 	for command, text := range map[string]string{
 		"doctor --frob -o nagios":            "unknown flag",
 		"doctor -w 5 -onagios":               "unknown shorthand flag",
-		"doctor --timeout 5 --output=nagios": "missing unit",
+		"doctor --timeout 5 --output=nagios": "must be a duration",
 		"doctor -o nagios --timeout 0":       "positive",
 		"doctor -o nagios extra":             "extra",
 		"docter -o nagios":                   "unknown command",
