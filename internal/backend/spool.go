@@ -36,6 +36,13 @@ func IsSpoolError(reply string) bool {
 		strings.Contains(reply, "temporary file")
 }
 
+// CannotOpen is IsSpoolError, or a refusal because of a corrupt index.
+//
+// Cyrus: imap_err.et, IMAP_MAILBOX_BADFORMAT and IMAP_MAILBOX_CHECKSUM.
+func CannotOpen(reply string) bool {
+	return IsSpoolError(reply) || strings.Contains(reply, "invalid format") || strings.Contains(reply, "corruption detected")
+}
+
 // SpoolFailed records a reply for which IsSpoolError holds. user is empty if the reply should only cause a test.
 // The reply is empty too for any other suspicion.
 func (s *Set) SpoolFailed(name mbox.Server, user mbox.UserID, reply string) {

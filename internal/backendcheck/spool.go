@@ -150,7 +150,7 @@ func testPartition(ctx context.Context, admin *cyrusadmin.Client, name string, m
 			return p, err
 		case actual != "":
 			return testStoring(ctx, admin, name, actual)
-		case !cannotOpen(reply): // it is absent, which reconciliation or the replica's lag reports
+		case !backend.CannotOpen(reply): // it is absent, which reconciliation or the replica's lag reports
 			continue
 		}
 		p.Failed++
@@ -162,18 +162,13 @@ func testPartition(ctx context.Context, admin *cyrusadmin.Client, name string, m
 		switch {
 		case err != nil:
 			return p, err
-		case !cannotOpen(reply):
+		case !backend.CannotOpen(reply):
 			p.State = PartitionReadOnly
 		case p.State == PartitionUntested:
 			p.State = PartitionLost
 		}
 	}
 	return p, nil
-}
-
-// cannotOpen includes corrupt index files (Cyrus: imap_err.et, IMAP_MAILBOX_BADFORMAT).
-func cannotOpen(reply string) bool {
-	return backend.IsSpoolError(reply) || strings.Contains(reply, "invalid format")
 }
 
 // testStoring writes to the partition of a mailbox that has opened. On one that is not mounted, Cyrus would write below

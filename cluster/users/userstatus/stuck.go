@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -75,8 +74,7 @@ func (s *Service) staysStuck(ctx context.Context, user mbox.UserID, state *stuck
 	if err != nil {
 		return ctx.Err() != nil
 	}
-	// Cyrus: imap_err.et, IMAP_MAILBOX_BADFORMAT is for a corrupt index.
-	return code == 451 && (backend.IsSpoolError(text) || strings.Contains(text, "invalid format"))
+	return code == 451 && backend.CannotOpen(text)
 }
 
 func (s *Service) stuckFindings() (list []admin.Finding) {
