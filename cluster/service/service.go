@@ -87,8 +87,8 @@ type Host struct {
 	// Auditor is set by the service that keeps the audit log. Services call Audit.
 	Auditor func(admin.SiteEvent)
 
-	// PairsReached is set by the service that probes the backends. It counts the servers of pairs, and does not block.
-	PairsReached func() (reached, unreached uint64)
+	// PairsReached is set by the service that probes the backends. It covers the servers of pairs, and does not block.
+	PairsReached func() (reached uint64, unreached []mbox.Server)
 
 	// Coordinators returns the addresses of the other coordinators, as far as this node knows them. The node must be a member.
 	Coordinators func() []string

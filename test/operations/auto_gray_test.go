@@ -90,6 +90,21 @@ func (u *unattendedSite) expectCritical(n *server) {
 	u.note(n.Name + " is reported")
 }
 
+func (s *site) expectFinding(kind string) (found admin.Finding) {
+	reported := await(time.Minute, func() bool {
+		findings, _ := query[[]admin.Finding](s, "doctor") // the next round tries again
+		i := slices.IndexFunc(findings, func(f admin.Finding) bool { return f.Kind == kind })
+		if i >= 0 {
+			found = findings[i]
+		}
+		return i >= 0
+	})
+	if !reported {
+		fail(untold, "doctor has no finding of the kind "+kind)
+	}
+	return found
+}
+
 func (u *unattendedSite) awaitStep(step string) {
 	if !await(resumeLimit, func() bool {
 		return slices.ContainsFunc(u.pairs(), func(p pair) bool { return p.Job != nil && p.Job.Step == step })

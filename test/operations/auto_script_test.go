@@ -34,6 +34,7 @@ var unattendedVerbs = map[string]int{
 	"limit-outages": 1, // SECONDS that a user may go without mail from now on, or 0 for any time
 
 	"expect-critical":  1, // SERVER
+	"expect-finding":   1, // KIND in doctor
 	"expect-failover":  1, // SERVER
 	"expect-failovers": 1, // COUNT, since the start
 	"expect-refusal":   1, // a key of refusals

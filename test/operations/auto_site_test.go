@@ -96,6 +96,8 @@ func (u *unattendedSite) expect(verb, last string) {
 	switch verb {
 	case "expect-critical":
 		u.expectCritical(u.server(last))
+	case "expect-finding":
+		u.expectFinding(last)
 	case "expect-failover":
 		u.expectFailover(u.server(last))
 	case "expect-failovers":

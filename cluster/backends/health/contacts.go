@@ -115,13 +115,16 @@ func (m *Monitor) countPairs() {
 		case c.Reached:
 			count.reached++
 		case tried:
-			count.unreached++
+			count.unreached = append(count.unreached, server)
 		}
 	}
 	m.pairCount.Store(count)
 }
 
-type pairCount struct{ reached, unreached uint64 }
+type pairCount struct {
+	reached   uint64
+	unreached []mbox.Server
+}
 
 // watchPairs has a coordinator that is no frontend probe the backends that can fail over, and their replicas.
 func (m *Monitor) watchPairs() {

@@ -80,7 +80,7 @@ func New(h *service.Host, cfg Config) *Monitor {
 	if h.Role == identity.Coordinator {
 		m.pairCount.Store(new(pairCount))
 		m.tasks = append(m.tasks, task{probeEvery, m.countPairs})
-		h.PairsReached = func() (reached, unreached uint64) { c := m.pairCount.Load(); return c.reached, c.unreached }
+		h.PairsReached = func() (uint64, []mbox.Server) { c := m.pairCount.Load(); return c.reached, c.unreached }
 	}
 	m.registerServiceProbes()
 	m.registerInspections()

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,6 +31,8 @@ type Service struct {
 	host *service.Host
 	node Node
 	disk diskProbe
+
+	badLink atomic.Pointer[admin.Finding] // nil unless this node leads, and has one
 }
 
 // New registers the service on a coordinator.
@@ -51,7 +54,8 @@ func New(h *service.Host, n Node) *Service {
 func (s *Service) Fitness() transport.Fitness {
 	f := transport.Fitness{TieBreaker: s.node.TieBreaker, Flush: s.disk.latency(time.Now())}
 	if s.host.PairsReached != nil {
-		f.Reached, f.Unreached = s.host.PairsReached()
+		reached, unreached := s.host.PairsReached()
+		f.Reached, f.Unreached = reached, uint64(len(unreached))
 	}
 	return f
 }
@@ -69,11 +73,13 @@ func (s *Service) run(ctx context.Context) {
 		}
 		term, err := s.host.Leading()
 		if err != nil {
+			s.badLink.Store(nil)
 			continue
 		}
 
 		to, why := choose(s.Fitness(), candidates(term), pace.failed)
 		pace.observe(term.Number, why, time.Now())
+		s.badLink.Store(s.linkFinding(pace, to))
 		if pace.due(time.Now()) {
 			s.transfer(ctx, to, why)
 			pace.attempted(to, time.Now())
@@ -95,6 +101,10 @@ func candidates(term *lead.Term) (list []candidate) {
 }
 
 func (s *Service) transfer(ctx context.Context, to string, why reason) {
+	if why == badLink {
+		why.text += ": " + s.unreached()
+	}
+
 	s.host.Log.Info("handing over leadership", "peer", to, "reason", why.text)
 	s.host.Record(admin.SiteEvent{Kind: admin.EventNode, Subject: s.host.ID, Text: fmt.Sprintf("is handing leadership to %s, because %s", to, why.text)})
 
@@ -105,6 +115,14 @@ func (s *Service) transfer(ctx context.Context, to string, why reason) {
 }
 
 func (s *Service) findings() []admin.Finding {
+	list := s.diskFindings()
+	if link := s.badLink.Load(); link != nil {
+		list = append(list, *link)
+	}
+	return list
+}
+
+func (s *Service) diskFindings() []admin.Finding {
 	flush := s.Fitness().Flush
 	if flush < slowFlush {
 		return nil
@@ -115,4 +133,23 @@ func (s *Service) findings() []admin.Finding {
 		Diagnosis: admin.Diagnose(admin.VerdictSlow, "The disk of "+s.host.ID+" is slow",
 			admin.Do("check the kernel log and other I/O load").On(s.host.ID),
 			admin.Run("murderctl node check-disk").On(s.host.ID))}}
+}
+
+// linkFinding names the servers that this leader misses, and the voter other reaches.
+func (s *Service) linkFinding(pace pacing, other string) *admin.Finding {
+	if pace.why != badLink || time.Since(pace.since) < reportLinkAfter {
+		return nil
+	}
+
+	servers := s.unreached()
+	return &admin.Finding{Level: admin.LevelProblem, Kind: "link", Subject: s.host.ID, Since: pace.since,
+		Detail: fmt.Sprintf("does not reach %s, while %s reaches more servers", servers, other),
+		Impact: "Those pairs are not protected until another coordinator leads, which is automatic.",
+		Diagnosis: admin.Diagnose(admin.VerdictDown, "The leader "+s.host.ID+" does not reach "+servers,
+			admin.Do("check the routes and firewalls to "+servers).On(s.host.ID))}
+}
+
+func (s *Service) unreached() string {
+	_, servers := s.host.PairsReached()
+	return admin.Few(servers)
 }

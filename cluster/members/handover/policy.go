@@ -14,6 +14,9 @@ const (
 	// slowerBy keeps leadership from moving between disks that are all close to slowFlush.
 	slowerBy = 4
 
+	// reportLinkAfter lets the other voters' probes notice a server that has failed, which is no bad link.
+	reportLinkAfter = 10 * time.Second
+
 	// Writes pause during an attempt, so failed ones become rarer.
 	firstRetry = 5 * time.Second
 	lastRetry  = 5 * time.Minute

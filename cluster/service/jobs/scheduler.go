@@ -143,7 +143,8 @@ func inWindow(l fsm.JobLimits, now time.Time) bool {
 func (r *Runner) pickWorker(v *fsm.View, term *lead.Term) string {
 	var unreached uint64
 	if r.host.PairsReached != nil {
-		_, unreached = r.host.PairsReached()
+		_, servers := r.host.PairsReached()
+		unreached = uint64(len(servers))
 	}
 
 	load := make(map[string]int)
