@@ -4,6 +4,8 @@ package operations
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -48,5 +50,49 @@ func TestIdleSiteReportsReadOnlySpools(t *testing.T) {
 		for _, name := range []string{"be2", "be3"} {
 			s.awaitFailing(t, s.server(name), time.Minute, "System I/O error", spoolRepairs[cyrus.SpoolReadOnly])
 		}
+	})
+}
+
+// No mail arrives, so only a user's SELECT can reveal the fault before the routine login does.
+func TestLateSelectRevealsHungStorage(t *testing.T) {
+	t.Parallel()
+	withPair(t, "separate", func(s *site) {
+		n := s.server("be2")
+		user, err := s.login(s.frontend("imap"), s.address("cat"))
+		must(err)
+		defer user.Close()
+
+		release := n.hangStorage()
+		_, err = user.Send("SELECT INBOX")
+		must(err)
+		s.awaitFailing(t, n, criticalLimit, "hang")
+
+		release()
+		s.awaitFailing(t, n, stepLimit)
+	})
+}
+
+func TestDoctorNamesCorruptInbox(t *testing.T) {
+	t.Parallel()
+	withPair(t, "separate", func(s *site) {
+		n := s.server("be2")
+		s.mustCreate("user.dan " + n.Server + "!default")
+		dir, err := n.machine.(realMachine).Exec("mbpath", "-m", "-u", "cat")
+		must(err)
+		index := filepath.Join(strings.TrimSpace(dir), "cyrus.index")
+		intact, err := os.ReadFile(index)
+		must(err)
+
+		must(os.Truncate(index, 40))
+		if s.deliver(s.people["cat"], stepLimit) {
+			t.Error("mail was accepted for a corrupt inbox")
+		}
+		if f := s.expectFinding("inbox"); f.Subject != "cat" || f.Verdict != "corrupt" {
+			t.Errorf("doctor says %+v", f)
+		}
+		s.awaitFailing(t, n, stepLimit)
+
+		must(os.WriteFile(index, intact, 0o600))
+		s.deliverAtLast(s.people["cat"])
 	})
 }
