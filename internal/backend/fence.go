@@ -39,12 +39,19 @@ func (s *Set) Disconnect(name mbox.Server) {
 	s.mu.RLock()
 	srv := s.servers[name]
 	s.mu.RUnlock()
-	if srv == nil {
-		return
+	if srv != nil {
+		srv.open.disconnect(func(*Conn) bool { return true })
 	}
-	srv.open.mu.Lock()
-	defer srv.open.mu.Unlock()
-	for c := range srv.open.all {
+}
+
+func (o *openConns) disconnect(which func(*Conn) bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for c := range o.all {
+		if !which(c) {
+			continue
+		}
+
 		if tcp, ok := c.raw.(interface {
 			CloseRead() error
 			CloseWrite() error
@@ -53,8 +60,8 @@ func (s *Set) Disconnect(name mbox.Server) {
 		} else {
 			c.raw.Close()
 		}
+		delete(o.all, c)
 	}
-	clear(srv.open.all)
 }
 
 // Closed reports whether Close has been called.

@@ -69,14 +69,16 @@ func (c *Conn) beginVerification() (done <-chan struct{}, deadline time.Time) {
 		restored := errors.Is(err, ErrRestored)
 
 		v.mu.Lock()
+		defer v.mu.Unlock()
 		decided := err == nil || restored
 		v.running, v.futile = false, !decided && time.Since(v.began) > verifiedFor
 		v.restored = restored || v.restored && !decided
-		close(v.done)
-		v.mu.Unlock()
+
+		// The others are verified at their greeting. Ending them would count as failures of the server, and open the breaker.
 		if restored {
-			c.set.Disconnect(c.srv.name)
+			c.srv.open.disconnect(func(open *Conn) bool { return open.verified.Load() })
 		}
+		close(v.done)
 	}()
 	return v.done, v.deadline
 }

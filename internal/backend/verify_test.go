@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -69,5 +70,47 @@ func TestHungCoordinatorsDelayConnectionsOnce(t *testing.T) {
 		if _, err := passed.Read(make([]byte, 1)); err == nil {
 			t.Error("a late verdict has not closed the connection")
 		}
+	})
+}
+
+// A verdict must not end connections that wait for their greeting: the breaker would open, and outlast the repair.
+func TestRepairedServerIsUsedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		verdicts, greet := make(chan error, 1), make(chan struct{})
+		set := New(Config{Default: Settings{TLS: NoTLS}, Verify: func(mbox.Server) error { return <-verdicts },
+			Dial: func(_ context.Context, address string) (net.Conn, error) {
+				client, server := net.Pipe()
+				go func() {
+					if strings.HasSuffix(address, ":143") {
+						<-greet
+					}
+					_, _ = io.WriteString(server, "*") // the client may have closed
+				}()
+				return client, nil
+			}})
+		connect := func(svc Service, want error) {
+			c, err := set.Dial(t.Context(), "127.0.0.1", svc)
+			if err == nil {
+				defer c.Close()
+				_, err = c.Read(make([]byte, 1))
+			}
+			if !errors.Is(err, want) {
+				t.Errorf("%s: got %v, want %v", svc, err, want)
+			}
+		}
+
+		for range breakAfter {
+			go connect(IMAP, ErrRestored)
+		}
+		synctest.Wait()
+		verdicts <- ErrRestored
+		connect(LMTP, ErrRestored)
+		synctest.Wait()
+		close(greet)
+		synctest.Wait()
+
+		time.Sleep(verifiedFor)
+		verdicts <- nil
+		connect(IMAP, nil)
 	})
 }
