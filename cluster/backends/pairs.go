@@ -91,6 +91,9 @@ func (r *Registry) recordPairs(ctx context.Context, _ *lead.Term) {
 	}
 }
 
+// RememberPairs stores the pairs now. It precedes a change of the registry that erases a failover, which recordPairs may not have seen.
+func (a Admin) RememberPairs(ctx context.Context) error { return a.r.updatePairs(ctx, nil) }
+
 // RememberReplication records that a backend replicates to another.
 func (a Admin) RememberReplication(ctx context.Context, from, to mbox.Server) error {
 	return a.r.updatePairs(ctx, func(list []pair) []pair { return withPair(list, from, to, func(p *pair) { p.Cleared = false }) })

@@ -94,7 +94,8 @@ func TestSyncClientPassesAnOverlongName(t *testing.T) {
 	if s.be1.Release() == cyrus.Release36 {
 		s.wantDoctor(t, "#if-a-deleted-name-is-too-long")
 		page := must[*manual.Page](t)(manual.Read("../../docs/reference/rare-repairs.md"))
-		runShell(t, s.be1, "NAME="+s.advice(t, `DELETED\.team\.x+\.\w+`)+"\n"+must[string](t)(page.Take("If a deleted name is too long")))
+		const noWatcher = "systemctl() { [ \"$2\" = murder-sync-watch ]; }\n" // this site does not run that service
+		runShell(t, s.be1, noWatcher+"NAME="+s.advice(t, `DELETED\.team\.x+\.\w+`)+"\n"+must[string](t)(page.Take("If a deleted name is too long")))
 		s.awaitReplicated(t)
 		s.ctl(t, "mailbox", "delete-copy", name, "--at", s.be2.Server, "--force", "--yes")
 	}

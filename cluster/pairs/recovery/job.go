@@ -195,6 +195,9 @@ func (r *recovery) run(ctx context.Context) error {
 		return nil
 	}
 
+	if err := r.admin.RememberPairs(ctx); err != nil {
+		return err
+	}
 	if r.Rejoin {
 		return r.finishRejoin(ctx)
 	}
