@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestPairOptions gives only the first server --smtp-host, edits its replica's imapd.conf, and then replaces the first server.
+// TestPairOptions gives only the first server --smtp-host, edits its replica's imapd.conf, and then restarts and replaces
+// the first server.
 func TestPairOptions(t *testing.T) {
 	const (
 		doctor     = "murderctl doctor || true"
@@ -50,6 +51,15 @@ func TestPairOptions(t *testing.T) {
 		replica.run("sed -i 's/^readonly.*/murder_may_differ: sieve_maxscripts/' /etc/imapd.local; systemctl restart cyrus-imapd")
 		replica.until("smtp.example.org", "cat "+published)
 		s.coordinator.until("", noFindings)
+	})
+	s.step("a join's slow restart causes no failover", func() {
+		s.coordinator.run("murderctl backend replica auto be1.example.org --after 20s")
+		s.coordinator.until(protected, "murderctl backend replica list")
+		backend.run(`sed -i '/^START {/a slow cmd="/bin/sleep 40"' /etc/cyrus.conf; grep ^slow /etc/cyrus.conf`)
+
+		backend.succeeds("murderctl backend join --yes --smtp-host mta.example.org", "Automatic failover is suspended")
+		s.coordinator.until(protected, "murderctl backend replica list")
+		s.coordinator.succeeds("murderctl mailbox show user.jane", "be1.example.org!")
 	})
 	s.step("a new machine gets its successor's MTA", func() {
 		s.coordinator.run("murderctl backend replica auto be1.example.org --off")

@@ -27,13 +27,28 @@ func TestUpgradeFromRelease(t *testing.T) {
 	})
 
 	mail := startTraffic(s.frontend, "127.0.0.1")
-	s.step("finalization", s.finalize)
-	s.step("the conversion to lanes", func() { s.backend.until("replicating in lanes", "journalctl -u murder-sync-watch") })
+	s.step("finalization, and the conversion to lanes", s.finalizeWithBacklog)
 	s.step("a switchover", s.switchOver)
 	s.replica.until("replicating in lanes", "journalctl -u murder-sync-watch")
 	mail.finish(s.backend, s.replica)
 	s.frontend.until("It works.", s.read, password)
 	s.c[0].until("", "murderctl cluster verify")
+}
+
+// finalizeWithBacklog stops Cyrus's sync_client first, so that only the lanes can replicate what waits in its log.
+func (s *upgradeSite) finalizeWithBacklog() {
+	const lapses = `murderctl events --since 1h | grep -E 'is not protected|is being compared' || true`
+	s.c[0].until(protected, "murderctl backend replica list")
+	before := s.c[0].run(lapses)
+
+	s.backend.run("kill -STOP $(pidof sync_client); until [ -s /var/lib/cyrus/sync/log ]; do sleep 0.1; done")
+	s.finalize()
+	s.backend.until("replicating in lanes", "journalctl -u murder-sync-watch")
+
+	s.c[0].succeeds("murderctl backend replica list", protected)
+	if after := s.c[0].run(lapses); strings.Count(after, "\n") > strings.Count(before, "\n") {
+		s.t.Errorf("the pair has not stayed protected:\n%s", after)
+	}
 }
 
 func (s *upgradeSite) installWithAgent() {
