@@ -3,7 +3,6 @@ package cyrus
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -20,10 +19,11 @@ type syncWatch struct{ dir, murderd string }
 
 func (w *syncWatch) path(name string) string { return filepath.Join(w.dir, name) }
 
-// gateScript takes the place of sync_client among the node's processes, whichever of them starts one.
+// gateScript takes the place of sync_client among the node's processes. The feeder starts the real program directly, so a stall
+// closes that program's directory.
 const gateScript = `#!/bin/sh
-while [ -e %[1]s/stalled ]; do sleep 0.05; done
-exec %[1]s/sync_client "$@"
+until [ -x %[1]s/real/sync_client ]; do sleep 0.05; done
+exec %[1]s/real/sync_client "$@"
 `
 
 // RunSyncWatch runs `murderd sync-watch` with the node from its next start on, as murder-sync-watch.service does: as Cyrus's
@@ -33,10 +33,10 @@ func (n *Node) RunSyncWatch(c *harness.Cluster, agent string) error {
 	n.watch = w
 	c.Setenv(agent, hostcall.SocketVariable, w.path("socket"))
 
-	return errors.Join(os.Mkdir(w.dir, 0o755), os.Chmod(w.dir, 0o777),
+	return errors.Join(os.Mkdir(w.dir, 0o755), os.Chmod(w.dir, 0o777), os.Mkdir(w.path("real"), 0o755),
 		os.WriteFile(w.path("gate"), fmt.Appendf(nil, gateScript, w.dir), 0o755),
 		os.WriteFile(w.path("murderd"), nil, 0o600), // mount points: Cyrus's user may be unable to reach the build
-		os.WriteFile(w.path("sync_client"), nil, 0o600))
+		os.WriteFile(w.path("real/sync_client"), nil, 0o600))
 }
 
 // HasSyncWatch reports whether RunSyncWatch was called.
@@ -112,19 +112,14 @@ func (n *Node) end(sig syscall.Signal, program string) error {
 	return nil
 }
 
-// StallReplication kills each sync_client of a node with sync-watch. New ones hang at their start until ResumeReplication, also
-// after a restart of the node. Those of Exec are not affected.
+// StallReplication kills each sync_client of a node with sync-watch. Until ResumeReplication, also after a restart of the node,
+// the master's next one hangs at its start, and no lane starts. Those of Exec are not affected.
 func (n *Node) StallReplication() error {
-	if err := os.WriteFile(n.watch.path("stalled"), nil, 0o600); err != nil || !n.Running() {
+	if err := os.Chmod(n.watch.path("real"), 0o700); err != nil || !n.Running() {
 		return err
 	}
 	return n.end(syscall.SIGKILL, "sync_client")
 }
 
 // ResumeReplication undoes StallReplication.
-func (n *Node) ResumeReplication() error {
-	if err := os.Remove(n.watch.path("stalled")); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
+func (n *Node) ResumeReplication() error { return os.Chmod(n.watch.path("real"), 0o755) }

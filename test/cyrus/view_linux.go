@@ -43,7 +43,7 @@ watch() {
 }
 if [ -n "$SYNC_WATCH" ]; then
 	mount -t proc proc /proc && mount --bind "$MURDERD" "$SYNC_WATCH/murderd" &&
-		mount --bind "$SYNC_CLIENT" "$SYNC_WATCH/sync_client" && mount --bind "$SYNC_WATCH/gate" "$SYNC_CLIENT" || exit
+		mount --bind "$SYNC_CLIENT" "$SYNC_WATCH/real/sync_client" && mount --bind "$SYNC_WATCH/gate" "$SYNC_CLIENT" || exit
 fi
 
 "$@" &

@@ -31,10 +31,11 @@ var refusals = map[string]*regexp.Regexp{
 	"too-often":   regexp.MustCompile(`failed over 3 times in the last hour`),
 }
 
-// giveUp fails, and adds doctor's findings to the account.
+// giveUp fails, and adds doctor's findings and the backends' events to the account.
 func (u *unattendedSite) giveUp(invariant, detail string) {
-	out, _, _ := u.murderctl("doctor")
-	u.note(out)
+	findings, _, _ := u.murderctl("doctor")
+	events, _, _ := u.murderctl("events", "--kind", "backend", "--limit", "30")
+	u.note(findings + events)
 	fail(invariant, detail)
 }
 
