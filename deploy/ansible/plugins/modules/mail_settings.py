@@ -64,7 +64,12 @@ def edit_cyrus(module, path, copy, settings):
 
 def edit_postfix(module, path, copy, settings):
     """Changes the copy. Returns the changed names, and the mistakes."""
-    shutil.copy(path.with_name("master.cf"), copy.parent)  # it defines names such as murder_destination_recipient_limit
+    # A transport defines names such as murder_destination_recipient_limit. In check mode, the role has not added ours yet.
+    services = path.with_name("master.cf").read_bytes()
+    if not re.search(rb"(?m)^murder\s", services):
+        services += b"\nmurder unix - - n - - lmtp\n"
+    copy.with_name("master.cf").write_bytes(services)
+
     postconf = [module.get_bin_path("postconf", True), "-c", copy.parent]
     old, defaults = (dict(re.findall(r"(?m)^(\S+) = ?(.*)", run(module, *postconf, flag)[0])) for flag in ("-n", "-d"))
     names = [name for name, value in settings.items() if old.get(name) != value]

@@ -45,6 +45,6 @@
         imapd.conf: "configdirectory: {{ dir }}\npartition-default: {{ dir }}\nlmtp_catchall_mailbox: a\nHttpModules: \\\n continued\n"
         cyrus.conf: "SERVICES {\n imap cmd=\"imapd\" listen=\"imap\"\n}\n"
         main.cf: "myhostname = mx.example.org\nrelayhost = smtp.example.org\n"
-        master.cf: "murder unix - - n - 20 lmtp\n"
+        master.cf: "smtp unix - - y - - smtp\n" # as in the first run with --check
     - include_tasks: case.yml
       loop: "{{ range(cases | length) | list }}"
