@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"murder/cluster/pairs/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -64,7 +65,10 @@ func TestRestartedCoordinatorStillNeedsTheFlush(t *testing.T) {
 func (s *powerSite) restart(t *testing.T, h *poweredHost) {
 	t.Helper()
 	h.cutPower(t)
-	s.awaitSync(t, s.be1, "not protected")
+	pairAwait(t, "the leader notices the cut", func() error { // for a backend, a verdict soon replaces the words "not protected"
+		list, _ := pairGet(t, s.pairSite, failover.ListPairs)
+		return pairCheck(len(list) == 1 && !list[0].Protected, list)
+	})
 
 	noError(t, s.Pause("c1"))
 	h.powerOn(t)
