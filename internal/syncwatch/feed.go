@@ -121,8 +121,7 @@ func (c cyrus) awaitSignal(ctx context.Context) error {
 			continue
 		}
 
-		_, count, _ := strings.Cut(readProc(m.client, "status"), "\nvoluntary_ctxt_switches:") // proc_pid_status(5)
-		count, _, _ = strings.Cut(count, "\n")
+		count := statusField(m.client, "voluntary_ctxt_switches")
 		if before := last[m.client]; before != "" && count != "" && count != before {
 			return errors.New("Cyrus's master has signalled its sync_client")
 		}

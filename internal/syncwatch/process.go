@@ -28,7 +28,8 @@ func (m *master) observe() (state, error) {
 	if err := m.Signal(syscall.Signal(0)); err != nil {
 		return unwanted, err
 	}
-	if !strings.HasSuffix(args[0], "master") { // SIGHUP would kill a wrapper
+	// SIGHUP would kill a wrapper, and a master that still runs the jobs of START (master.c, main).
+	if !strings.HasSuffix(args[0], "master") || !catchesHangup(m.Pid) {
 		return unwanted, nil
 	}
 
@@ -50,6 +51,18 @@ func (m *master) observe() (state, error) {
 		return connected, nil
 	}
 	return disconnected, nil
+}
+
+func catchesHangup(pid int) bool {
+	caught, _ := strconv.ParseUint(statusField(pid, "SigCgt"), 16, 64) // 0 if it has exited
+	return caught&(1<<(syscall.SIGHUP-1)) != 0
+}
+
+// statusField returns a value of proc_pid_status(5), or "".
+func statusField(pid int, name string) string {
+	_, rest, _ := strings.Cut(readProc(pid, "status"), "\n"+name+":")
+	value, _, _ := strings.Cut(rest, "\n")
+	return strings.TrimSpace(value)
 }
 
 func confPath(args []string) string { return flagValue(args, "-M", "/etc/cyrus.conf") }

@@ -29,7 +29,7 @@ const (
 type state int
 
 const (
-	unwanted state = iota // cyrus.conf does not have it
+	unwanted state = iota // cyrus.conf does not have it, or the master is still starting
 	missing
 	disconnected
 	connected

@@ -79,6 +79,33 @@ func TestOnlyTCPCountsAsAConnection(t *testing.T) {
 	}
 }
 
+func TestStartingMasterIsLeftAlone(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
+	}
+	conf := t.TempDir() + "/cyrus.conf"
+	if err := os.WriteFile(conf, []byte("DAEMON {\n sync cmd=\"sync_client -R\"\n}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for handler, want := range map[string]state{"": unwanted, "trap : HUP;": missing} {
+		child := exec.Command("sh", "-c", handler+"echo; read line", "sh", "-M", conf)
+		child.Args[0] = "master"
+		in, _ := child.StdinPipe()
+		out, _ := child.StdoutPipe()
+		if err := child.Start(); err != nil {
+			t.Fatal(err)
+		}
+		out.Read(make([]byte, 1))
+
+		if got, err := (&master{Process: child.Process}).observe(); got != want || err != nil {
+			t.Errorf("with %q: got the state %d, %v", handler, got, err)
+		}
+		in.Close()
+		child.Wait()
+	}
+}
+
 func TestCheckReload(t *testing.T) {
 	dir := t.TempDir()
 	err := errors.Join(os.Mkdir(dir+"/libexec", 0o700), os.Mkdir(dir+"/sbin", 0o700), os.Symlink("libexec/master", dir+"/cyrmaster"))
