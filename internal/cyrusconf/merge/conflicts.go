@@ -29,7 +29,7 @@ func (m *merger) checkMembership() {
 				migrate+". If the server was never in one, remove the line")
 		}
 		for _, name := range []string{"mupdate_realm", "proxy_realm", "sync_realm", "force_sasl_client_mech"} {
-			if o := m.lookup(in, name); o != nil {
+			if o := m.lookup(in, name); o != nil && m.value(in, name) != m.wanted(name) {
 				m.note("%s:%d: %s also applies to this server's logins at the cluster. Remove it if they fail.", o.File, o.Line, o.Key)
 			}
 		}

@@ -5,6 +5,16 @@ import (
 	"testing"
 )
 
+func TestOwnMechanismsGetNoNote(t *testing.T) {
+	s := site{imapd: "proxy_password: old\n"}
+	s.write(t)
+	added := strings.Contains(s.join(t, false), "force_sasl_client_mech: ")
+
+	if notes := strings.Join(s.merge(t, false).Notes, "\n"); !added || strings.Contains(notes, "force_sasl_client_mech") {
+		t.Errorf("the option was added: %v; the notes of the second join:\n%s", added, notes)
+	}
+}
+
 func TestClientMechanisms(t *testing.T) {
 	const option = "force_sasl_client_mech: "
 	for name, c := range map[string]struct{ imapd, want string }{
