@@ -42,7 +42,7 @@ func BenchmarkSync(b *testing.B) {
 			run := func(name string, users int, measure func(*testing.B)) {
 				b.Run(name, func(b *testing.B) { s.guard(b, func() { s.addUsers(users); measure(b) }) })
 			}
-			for _, verb := range []string{"delivery", "STORE", "CREATE", "APPEND"} {
+			for _, verb := range []string{"delivery", "STORE", "CREATE", "APPEND", "FETCH"} {
 				run("lone-"+verb, 40, func(b *testing.B) { s.compare(b, syncLoad{verb, 1, 40}) })
 			}
 			run("pipeline", 40, s.comparePipelines)
@@ -233,6 +233,8 @@ func (s *benchSite) connect(p *benchPair, l syncLoad, client int) (command, disc
 			err = c.Append("INBOX", benchMessage())
 		case "CREATE":
 			_, err = c.OK("CREATE INBOX.f%d", benchSerial.Add(1))
+		case "FETCH": // only the first sets \Seen
+			_, err = c.OK("FETCH 1 BODY[]")
 		case "STORE":
 			sign = map[string]string{"-": "+", "+": "-"}[sign]
 			_, err = c.OK(`STORE 1 %sFLAGS (\Flagged)`, sign)
