@@ -297,7 +297,7 @@ func (s laneSite) followsRenames() {
 			}[random.IntN(6)] {
 				began := time.Now()
 				r, err := c.Do("%s", command)
-				if err != nil && strings.HasPrefix(command, "UNSELECT") || err != nil && strings.HasPrefix(command, "MOVE") { // its mailbox is gone
+				if err != nil && lostSelection(command, err) {
 					c, err = s.login(s.frontend("imap"), "cyrus")
 				}
 				must(err)
@@ -307,10 +307,18 @@ func (s laneSite) followsRenames() {
 			}
 		}
 	}, func(steps func() int64) {
-		for goal := int64(100); goal <= int64(harness.Repeat(400, 40_000)); goal += 100 {
+		end := time.Now().Add(time.Duration(harness.Repeat(0, 10)) * time.Minute)
+		for goal := int64(100); goal <= 400 || time.Now().Before(end); goal += 100 {
 			s.await("the clients make progress", func() bool { return steps() >= goal })
 		}
+		s.t.Logf("%d steps", steps())
 	})
+}
+
+// lostSelection reports whether a session has ended because its mailbox is gone. That BYE can also follow the OK of UNSELECT.
+func lostSelection(command string, err error) bool {
+	return strings.HasPrefix(command, "UNSELECT") || strings.HasPrefix(command, "MOVE") ||
+		strings.Contains(err.Error(), "BYE [UNAVAILABLE] Mailbox moved, renamed or deleted")
 }
 
 func (s laneSite) survivesKills() {
