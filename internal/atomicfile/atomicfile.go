@@ -43,11 +43,11 @@ func write(path string, own func(*os.File) error, fill func(io.Writer) error) (s
 	if err := os.Rename(f.Name(), path); err != nil {
 		return 0, err
 	}
-	return info.Size(), syncDir(filepath.Dir(path))
+	return info.Size(), SyncDir(filepath.Dir(path))
 }
 
-// syncDir makes the new name survive a loss of power.
-func syncDir(dir string) error {
+// SyncDir makes the names in a directory survive a power cut.
+func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
@@ -78,5 +78,5 @@ func Rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(to))
+	return SyncDir(filepath.Dir(to))
 }

@@ -302,8 +302,8 @@ func (p *Pair) zip(ctx context.Context, a *cyrusadmin.Client, first mbox.Name, b
 		if err != nil {
 			return err
 		}
-		defer list.close()
-		if lists[i], err = cyrusadmin.NewFolderReader(list.reader()); err != nil {
+		defer list.Close()
+		if lists[i], err = cyrusadmin.NewFolderReader(list.Reader()); err != nil {
 			return at(c, err)
 		}
 	}

@@ -66,7 +66,7 @@ func (p *Pair) fetchEnds(ctx context.Context, f cyrusadmin.Folder) (hasMail, has
 	if err != nil {
 		return false, false, err
 	}
-	defer list.close()
+	defer list.Close()
 
 	var ends []cyrusadmin.Record
 	err = eachRecord(list, func(r cyrusadmin.Record) error {

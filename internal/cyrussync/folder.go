@@ -11,6 +11,7 @@ import (
 	"murder/internal/bulk"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/spool"
 )
 
 const (
@@ -44,8 +45,8 @@ func (p *Pair) sendFolder(ctx context.Context, f, old cyrusadmin.Folder) (finish
 		if err != nil {
 			return nil, err
 		}
-		defer list.close()
-		if have, err = cyrusadmin.NewFolderReader(list.reader()); err != nil {
+		defer list.Close()
+		if have, err = cyrusadmin.NewFolderReader(list.Reader()); err != nil {
 			return nil, at(p.Target, err)
 		}
 		if p.mirrors && have.Folder.LastUID != old.LastUID {
@@ -57,8 +58,8 @@ func (p *Pair) sendFolder(ctx context.Context, f, old cyrusadmin.Folder) (finish
 	if err != nil {
 		return nil, err
 	}
-	defer list.close()
-	want, err := cyrusadmin.NewFolderReader(list.reader())
+	defer list.Close()
+	want, err := cyrusadmin.NewFolderReader(list.Reader())
 	if err != nil {
 		return nil, at(p.Source, err)
 	}
@@ -139,7 +140,7 @@ func (p *Pair) stageAll(ctx context.Context, f cyrusadmin.Folder, partition stri
 }
 
 // dumpSource lists a folder at the source while the target indexes the previous one.
-func (p *Pair) dumpSource(ctx context.Context, name mbox.Name) (list *spool, err error) {
+func (p *Pair) dumpSource(ctx context.Context, name mbox.Name) (list *spool.Buffer, err error) {
 	var listing sync.WaitGroup
 	listing.Go(func() { list, err = p.dump(ctx, p.Source, name) })
 	previous := p.finishPrevious()
@@ -147,7 +148,7 @@ func (p *Pair) dumpSource(ctx context.Context, name mbox.Name) (list *spool, err
 		return list, err
 	}
 	if err == nil {
-		list.close()
+		list.Close()
 	}
 	return nil, previous
 }
@@ -245,7 +246,8 @@ func (p *Pair) stage(ctx context.Context, f cyrusadmin.Folder, partition string,
 
 // upload sends the files. With screen, it returns those that could be read as commands instead of sending them.
 func (p *Pair) upload(ctx context.Context, f cyrusadmin.Folder, partition string, records []cyrusadmin.Record, screen bool) (suspicious []cyrusadmin.Record, err error) {
-	buffer, tail := make([]byte, throttleChunk), []byte(nil)
+	buffer, text := make([]byte, throttleChunk), &spool.Buffer{Dir: p.TempDir}
+	defer text.Close()
 	err = p.Target.Stage(ctx, partition, p.written, func(put putFile) error {
 		return p.Source.Fetch(ctx, f, records, func(r cyrusadmin.Record, size int64, file io.Reader) error {
 			if p.isStaged(partition, r) {
@@ -253,12 +255,12 @@ func (p *Pair) upload(ctx context.Context, f cyrusadmin.Folder, partition string
 			}
 			if screen {
 				var finder commandFinder
-				text := &spool{dir: p.TempDir, tail: tail[:0]}
-				defer text.close()
+				text.Reset()
 				if _, err := io.CopyBuffer(io.MultiWriter(text, &finder), file, buffer); err != nil {
 					return err
 				}
-				if tail, file = text.tail, text.reader(); finder.suspicious() {
+				file = text.Reader()
+				if finder.suspicious() {
 					suspicious = append(suspicious, r)
 					return nil
 				}

@@ -7,6 +7,7 @@ import (
 
 	"murder/internal/bulk"
 	"murder/internal/cyrusadmin"
+	"murder/internal/spool"
 )
 
 const (
@@ -63,7 +64,7 @@ type modSeqRange struct {
 }
 
 // readUnsent reads the source's list of a folder whose copy has all changes up to since.
-func readUnsent(list *spool, since uint64) (blocks unsentModSeqs, err error) {
+func readUnsent(list *spool.Buffer, since uint64) (blocks unsentModSeqs, err error) {
 	count := 0
 	err = eachRecord(list, func(r cyrusadmin.Record) error {
 		if r.ModSeq <= since {

@@ -11,6 +11,7 @@ import (
 
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/spool"
 )
 
 // A power cut can lose the file of a message and keep its index record. The copies of the folder then look equal, and Cyrus
@@ -32,7 +33,7 @@ func (p *Pair) FindLostFiles(ctx context.Context, c *cyrusadmin.Client, name mbo
 	if err != nil {
 		return nil, false, err
 	}
-	defer list.close()
+	defer list.Close()
 
 	var before uint32
 	_, err = eachMessage(list, func(r cyrusadmin.Record) {
@@ -50,7 +51,7 @@ func (p *Pair) FindLostFiles(ctx context.Context, c *cyrusadmin.Client, name mbo
 }
 
 // fileless reads the selected messages of a list.
-func fileless(ctx context.Context, c *cyrusadmin.Client, list *spool, selected func(cyrusadmin.Record) bool) (LostFiles, error) {
+func fileless(ctx context.Context, c *cyrusadmin.Client, list *spool.Buffer, selected func(cyrusadmin.Record) bool) (LostFiles, error) {
 	lost := LostFiles{}
 	var wanted []cyrusadmin.Record
 	f, err := eachMessage(list, func(r cyrusadmin.Record) {
@@ -69,8 +70,8 @@ func fileless(ctx context.Context, c *cyrusadmin.Client, list *spool, selected f
 }
 
 // eachMessage skips expunged records, and returns the list's folder.
-func eachMessage(list *spool, each func(cyrusadmin.Record)) (cyrusadmin.Folder, error) {
-	reader, err := cyrusadmin.NewFolderReader(list.reader())
+func eachMessage(list *spool.Buffer, each func(cyrusadmin.Record)) (cyrusadmin.Folder, error) {
+	reader, err := cyrusadmin.NewFolderReader(list.Reader())
 	if err != nil {
 		return cyrusadmin.Folder{}, err
 	}
@@ -124,7 +125,7 @@ func (p *Pair) readLost(ctx context.Context, name mbox.Name, lost LostFiles) (f 
 	if err != nil {
 		return f, nil, err
 	}
-	defer list.close()
+	defer list.Close()
 
 	f, err = eachMessage(list, func(r cyrusadmin.Record) {
 		if lost[r.UID] == r.GUID && len(records) < batchRecords {
@@ -229,7 +230,7 @@ func (p *Pair) RepairTarget(ctx context.Context, f cyrusadmin.Folder, since int6
 	if err != nil {
 		return 0, 0, err
 	}
-	defer list.close()
+	defer list.Close()
 	lost, err := fileless(ctx, p.Target, list, func(r cyrusadmin.Record) bool { return r.UID <= f.LastUID && arrived(r) >= since })
 	if err != nil || len(lost) == 0 {
 		return 0, 0, err

@@ -12,6 +12,7 @@ import (
 
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/spool"
 )
 
 // rescueBatch is how many messages are looked up in one pass over the target's hashes.
@@ -82,10 +83,10 @@ func (p *Pair) rescueInto(ctx context.Context, fo Failover, root, into mbox.Name
 	if err != nil {
 		return Rescued{}, at(p.Target, err)
 	}
-	r := &rescue{Pair: p, dryRun: dryRun, failedOver: fo.At, known: &spool{dir: p.TempDir}, unread: homes, arrivals: newArrivals(),
+	r := &rescue{Pair: p, dryRun: dryRun, failedOver: fo.At, known: &spool.Buffer{Dir: p.TempDir}, unread: homes, arrivals: newArrivals(),
 		homeByID: byUniqueID(homes), homeByName: byName(homes), root: homes[0], rootHere: undeleted(ns, root),
 		had: fo.received(homes[0]), unreadHere: slices.Clone(folders), hereByID: byUniqueID(folders)}
-	defer r.known.close()
+	defer r.known.Close()
 	r.sameOwner = folders[0].Name == r.rootHere && folders[0].Identity() == homes[0].Identity()
 	if err := p.lowerToCommon(ctx, r.had, folders, r.homeByID); err != nil {
 		return Rescued{}, err
@@ -167,7 +168,7 @@ func (p *Pair) lowerToCommon(ctx context.Context, had received, folders []cyrusa
 				return nil
 			})
 		}
-		if list.close(); err != nil {
+		if list.Close(); err != nil {
 			return err
 		}
 		had[f.UniqueID] = m
@@ -218,7 +219,7 @@ type rescue struct {
 	rootHere   mbox.Name         // its name at the source, as it was before any deletion
 	had        received
 	unreadHere []cyrusadmin.Folder // the source's folders whose earlier messages are not in known yet
-	known      *spool              // the GUIDs at the target, one per line
+	known      *spool.Buffer              // the GUIDs at the target, one per line
 	unread     []cyrusadmin.Folder // the target's folders that are not in known yet
 	sameOwner  bool                // the root is the same mailbox at the target, by its unique ID
 	arrivals   arrivals
@@ -244,7 +245,7 @@ func (p *Pair) eachLate(ctx context.Context, f, home cyrusadmin.Folder, had rece
 	if err != nil {
 		return err
 	}
-	defer list.close()
+	defer list.Close()
 	replicated, noted := had[f.UniqueID]
 	if !noted { // an earlier release has done the failover
 		if replicated.uid, _, err = p.replicatedUpTo(ctx, list, home); err != nil {
@@ -278,7 +279,7 @@ func (r *rescue) folder(ctx context.Context, f cyrusadmin.Folder) error {
 
 // replicatedUpTo returns the highest UID that is the same message in both copies of a folder. Replication keeps the order, so
 // an earlier message that the target lacks was deleted and purged there. diverged means that a later UID is two different messages.
-func (p *Pair) replicatedUpTo(ctx context.Context, list *spool, home cyrusadmin.Folder) (uid uint32, diverged bool, err error) {
+func (p *Pair) replicatedUpTo(ctx context.Context, list *spool.Buffer, home cyrusadmin.Folder) (uid uint32, diverged bool, err error) {
 	if home.Name == "" {
 		return 0, false, nil
 	}
@@ -286,9 +287,9 @@ func (p *Pair) replicatedUpTo(ctx context.Context, list *spool, home cyrusadmin.
 	if err != nil {
 		return 0, false, err
 	}
-	defer other.close()
-	a, errA := cyrusadmin.NewFolderReader(list.reader())
-	b, errB := cyrusadmin.NewFolderReader(other.reader())
+	defer other.Close()
+	a, errA := cyrusadmin.NewFolderReader(list.Reader())
+	b, errB := cyrusadmin.NewFolderReader(other.Reader())
 	if err := errors.Join(errA, errB); err != nil {
 		return 0, false, err
 	}
@@ -315,7 +316,7 @@ func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candida
 	for _, record := range candidates {
 		unknown[record.GUID] = true
 	}
-	lines := bufio.NewScanner(r.known.reader())
+	lines := bufio.NewScanner(r.known.Reader())
 	for lines.Scan() {
 		delete(unknown, string(lines.Bytes()))
 	}

@@ -72,7 +72,7 @@ func (r *rescue) learn(ctx context.Context, c *cyrusadmin.Client, folders []cyru
 				return r.remember(record)
 			})
 		}
-		if list.close(); err != nil {
+		if list.Close(); err != nil {
 			return nil, err
 		}
 	}

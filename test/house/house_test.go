@@ -41,7 +41,7 @@ var rules = []struct {
 		why: "the IMAP client knows no session and no map, so that a coordinator can use it"},
 	{room: "murder/internal/cyrusadmin", forbid: []string{"murder/", "net", "os"}, allow: []string{"murder/internal/backend", "murder/internal/imapclient", "murder/internal/imapwire", "murder/internal/mbox", "murder/internal/sievescan"},
 		why: "administrative calls know a backend, and neither the map nor a session"},
-	{room: "murder/internal/cyrussync", forbid: []string{"murder/", "net"}, allow: []string{"murder/internal/bulk", "murder/internal/cyrusadmin", "murder/internal/imapclient", "murder/internal/mbox"},
+	{room: "murder/internal/cyrussync", forbid: []string{"murder/", "net"}, allow: []string{"murder/internal/bulk", "murder/internal/cyrusadmin", "murder/internal/imapclient", "murder/internal/mbox", "murder/internal/spool"},
 		why: "the copier knows two backends, and neither the map nor the cluster"},
 	{room: "murder/internal/placement", forbid: []string{"murder/", "github.com/", "net", "os"}, allow: []string{"murder/internal/mbox"},
 		why: "placement ranks the candidates that it is given, for frontends and coordinators alike"},
