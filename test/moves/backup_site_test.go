@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	backupsPage = "../../docs/guides/backups.md"
+	copiesPage  = "../../docs/reference/snapshots.md"
 	restorePage = "../../docs/runbooks/restore-mail.md"
 )
 
@@ -73,14 +73,19 @@ func (p procedure) on(t *testing.T, nodes ...*cyrus.Node) (out string) {
 		case "systemctl stop cyrus-imapd\n":
 			noError(t, n.Stop())
 		case "systemctl start cyrus-imapd\n":
-			noError(t, n.Rename(n.Server)) // rewrites the accounts: unlike Debian, the rig has them in configdirectory
-			runShell(t, n, "chown cyrus /var/lib/cyrus/sasldb2")
-			noError(t, n.Start())
+			startCopied(t, n)
 		default:
 			out = runShell(t, n, block)
 		}
 	}
 	return out
+}
+
+func startCopied(t *testing.T, n *cyrus.Node) {
+	t.Helper()
+	noError(t, n.Rename(n.Server)) // rewrites the accounts: unlike Debian, the rig has them in configdirectory
+	runShell(t, n, "chown cyrus /var/lib/cyrus/sasldb2")
+	noError(t, n.Start())
 }
 
 // ctl runs the next block on a coordinator, and looks for texts in its output or error.
@@ -106,20 +111,22 @@ func runShell(t *testing.T, n *cyrus.Node, script string) string {
 
 // copyStopped backs a server up without snapshots.
 func (s *backupSite) copyStopped(t *testing.T, n *cyrus.Node) {
-	p := s.follow(t, backupsPage, "Back up mail without snapshots")
+	p := s.follow(t, copiesPage, "Copy a stopped server")
 	p.on(t, n)
 	s.backup = strings.TrimSpace(strings.TrimPrefix(p.on(t, n), "saved "))
 	p.on(t, n)
 }
 
-// throughArchive replaces the backup with what comes back from another host.
+// throughArchive replaces the backup with what comes back from another host. It and the snapshots below are made as in
+// the manual of 0.6.0, because sites still have those.
 func (s *backupSite) throughArchive(t *testing.T, n *cyrus.Node) {
-	pack := s.follow(t, backupsPage, "Copy a backup to another host").take(t, 2)
-	runShell(t, n, "backup="+s.backup+"\n"+pack+`mkdir "$backup.back"; tar -C "$backup.back" -xzf "$backup.tar.gz"`)
+	runShell(t, n, "backup="+s.backup+`
+		(umask 077; tar -C "$backup" -czf "$backup.tar.gz" var)
+		mkdir "$backup.back"; tar -C "$backup.back" -xzf "$backup.tar.gz"`)
 	s.backup += ".back"
 }
 
-// moveToBtrfs prepares a server for snapshots, on a loop file. Symbolic links take the place of the lines in fstab.
+// moveToBtrfs prepares a server for snapshots, on a loop file. Symbolic links take the place of bind mounts.
 func (s *backupSite) moveToBtrfs(t *testing.T, n *cyrus.Node) {
 	dir := filepath.Join(s.rig.Dir, "srv/mail")
 	const mount = `mkdir -p "$0"; truncate -s 512M "$0.img"; mkfs.btrfs -q "$0.img"; mount -o loop "$0.img" "$0"`
@@ -128,18 +135,19 @@ func (s *backupSite) moveToBtrfs(t *testing.T, n *cyrus.Node) {
 	}
 	t.Cleanup(func() { noError(t, exec.Command("umount", "--lazy", dir).Run()) })
 
-	p := s.follow(t, backupsPage, "Prepare a server for snapshots")
-	p.on(t, n)
-	p.on(t, n)
+	noError(t, n.Stop())
+	runShell(t, n, `btrfs subvolume create /srv/mail/live
+		mkdir -m 700 /srv/mail/snapshots
+		cd / && cp -a --parents var/lib/cyrus var/spool/cyrus var/spool/sieve /srv/mail/live`)
 	for part, path := range map[string]string{"conf": "var/lib/cyrus", "spool": "var/spool/cyrus", "sieve": "var/spool/sieve"} {
 		noError(t, os.RemoveAll(filepath.Join(n.Dir(), part)))
 		noError(t, os.Symlink(filepath.Join(dir, "live", path), filepath.Join(n.Dir(), part)))
 	}
-	p.on(t, n)
+	startCopied(t, n)
 }
 
 func (s *backupSite) snapshot(t *testing.T, n *cyrus.Node) {
-	out := s.follow(t, backupsPage, "Back up mail with a snapshot").on(t, n)
+	out := runShell(t, n, "btrfs subvolume snapshot -r /srv/mail/live /srv/mail/snapshots/$(date +%F-%H%M%S)")
 	s.backup = regexp.MustCompile(`/srv/mail/snapshots/[\d-]+`).FindString(out)
 }
 
