@@ -27,12 +27,7 @@ const (
 )
 
 // Updated is when the record last changed. For an expunged message, that is the expunge (Cyrus: unexpunge.c, restore_expunged).
-func (r Record) Updated() time.Time {
-	_, after, _ := bytes.Cut(r.rest, []byte(keyUpdated))
-	digits, _, _ := bytes.Cut(after, []byte(" "))
-	seconds, _ := strconv.ParseInt(string(digits), 10, 64) // Cyrus always writes one
-	return time.Unix(seconds, 0).UTC()
-}
+func (r Record) Updated() time.Time { return r.time(keyUpdated) }
 
 // Reserve stages messages from the files that the named folders have, also expunged ones. It returns the GUIDs that have no
 // intact file. Cyrus links the files, so no mail leaves the server (sync_support.c, reserve_folder).

@@ -219,7 +219,7 @@ type rescue struct {
 	rootHere   mbox.Name         // its name at the source, as it was before any deletion
 	had        received
 	unreadHere []cyrusadmin.Folder // the source's folders whose earlier messages are not in known yet
-	known      *spool.Buffer              // the GUIDs at the target, one per line
+	known      *spool.Buffer       // the GUIDs at the target, one per line
 	unread     []cyrusadmin.Folder // the target's folders that are not in known yet
 	sameOwner  bool                // the root is the same mailbox at the target, by its unique ID
 	arrivals   arrivals
