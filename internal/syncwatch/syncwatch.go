@@ -4,7 +4,7 @@
 // sync_client doubles its pause after each failed connection, without a limit (sync_client.c, replica_connect).
 //
 // As the only part of murder that runs as Cyrus's user, it also publishes some of Cyrus's options for the agent (publish.go),
-// handles its requests (requests.go), and runs the feeder of a synchronous pair (feed.go).
+// handles its requests (requests.go), runs the feeder of a synchronous pair (feed.go), and repairs DAV databases after a crash (dav.go).
 package syncwatch
 
 import (

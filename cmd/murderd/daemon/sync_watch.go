@@ -38,6 +38,7 @@ func newSyncWatch() *cobra.Command {
 			defer feeding.Wait() // its lanes must end before it releases the sync log
 			defer stop()
 			feeding.Go(func() { syncwatch.Feed(ctx, pid, log) })
+			feeding.Go(func() { syncwatch.RepairDAV(ctx, pid, log) })
 			return syncwatch.Run(ctx, pid, log)
 		},
 	}
