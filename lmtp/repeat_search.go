@@ -26,6 +26,7 @@ const (
 	firstFolders, maxSearchedFolders = 20, 1000
 
 	maxComparedHeader = 1 << 20
+	maxFetched        = 512 // messages in one command
 )
 
 // search looks for a recipient's copy of the message, and returns the result for the metric. The backend must have accepted the
@@ -128,8 +129,12 @@ func (m *message) isIn(ctx context.Context, c *imapclient.Conn, folder mbox.Exte
 		}
 	}
 
-	for i := len(uids) - 1; i >= 0 && err == nil && !found; i-- {
-		err = c.Stream(ctx, imapclient.NewCommand("UID FETCH "+uids[i]+" BODY.PEEK[]"), func(r *imapclient.Response) error {
+	// Some senders use one Message-ID for all their mail, and each command waits for the folder's writers. So the batches grow.
+	for size := 1; len(uids) > 0 && err == nil && !found; size = min(2*size, maxFetched) {
+		older := max(0, len(uids)-size)
+		batch := strings.Join(uids[older:], ",")
+		uids = uids[:older]
+		err = c.Stream(ctx, imapclient.NewCommand("UID FETCH "+batch+" BODY.PEEK[]"), func(r *imapclient.Response) error {
 			_, stored, err := r.Next(maxField)
 			found = found || stored != nil && isCopy(stored, m.content())
 			return err

@@ -59,8 +59,19 @@ func TestRetryIsStoredOnce(t *testing.T) {
 	wantCopies("dave", "INBOX", "bare", 2)
 
 	// Another frontend knows only that the message is old.
-	old := "Received: by mx id A; " + time.Now().Add(-5*time.Minute).Format(time.RFC1123Z) + "\r\n" + letter("old", "x\r\n")
+	queued := time.Now().Add(-5 * time.Minute).Format(time.RFC1123Z)
+	old := "Received: by mx id A; " + queued + "\r\n" + letter("old", "x\r\n")
 	dialMTA(t, "tcp", w.cluster.Addr("f1", "lmtp")).transaction("<>", old, []string{"<dave>"}, "250 ")
 	dialMTA(t, "tcp", w.cluster.Addr("f2", "lmtp")).transaction("<>", old, []string{"<dave>"}, "250 ")
 	wantCopies("dave", "INBOX", "old", 1)
+
+	// Among messages with one Message-ID, each is found, whichever batch reads it.
+	mta := dialMTA(t, "tcp", w.cluster.Addr("f1", "lmtp"))
+	for _, reply := range []string{"250 ", "250 2.1.5 Already delivered"} {
+		for i := range 9 {
+			text := fmt.Sprintf("Received: by mx id B%d; %s\r\nMessage-ID: <same@example.org>\r\nSubject: same\r\n\r\nx\r\n", i, queued)
+			mta.transaction("<>", text, []string{"<dave>"}, reply)
+		}
+	}
+	wantCopies("dave", "INBOX", "same", 9)
 }
