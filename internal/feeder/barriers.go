@@ -56,6 +56,7 @@ func (f *feeder) respond() {
 	}
 
 	now := time.Now()
+	f.queue.Probe(now.Add(-stalledAfter), now)
 	stalls := len(f.queue.Stalled(nil, now.Add(-hopelessAfter))) > 0
 	f.waiters = slices.DeleteFunc(f.waiters, func(w waiter) bool {
 		r, ready := w.result(f.queue, now, stalls)

@@ -51,7 +51,7 @@ func TestLanes(t *testing.T) {
 		{"links", laneSite.keepsHardLinks}, {"refused", laneSite.holdsUpOnlyOneUser}, {"unwritable-log", laneSite.confirmsNothingUnlogged},
 		{"updates", laneSite.closesSessionsAmongUpdates}, {"pop3", laneSite.closesPOP3DuringExpiry},
 		{"locked", laneSite.confirmsNothingPostponed}, {"renames", laneSite.followsRenames}, {"kills", laneSite.survivesKills},
-		{"backlog", laneSite.slowsDownAnImport},
+		{"backlog", laneSite.slowsDownAnImport}, {"several", laneSite.holdsUpOnlyStalledUsers},
 	} {
 		passed := t.Run(c.name, func(t *testing.T) {
 			s := laneSite{b, t, b.ours.backend, b.ours.replica}
@@ -195,6 +195,29 @@ func (s laneSite) holdsUpOnlyOneUser() {
 	_, err = mailuser.User{Name: filer}.Sieve(s.frontend("sieve"), `SETACTIVE ""`)
 	must(err)
 	s.await("the user gets mail again", func() bool { _, accepted := s.send(broken); return accepted })
+}
+
+// No other user's change shows that the replica works.
+func (s laneSite) holdsUpOnlyStalledUsers() {
+	var stalled, dirs []string
+	for i := 13; i < 19; i++ {
+		stalled, dirs = append(stalled, s.ours.user(i)), append(dirs, s.directory(s.replica, "user."+s.ours.user(i)))
+	}
+	for _, dir := range dirs {
+		setMode(dir, 0o500)
+	}
+
+	if _, accepted := s.send(stalled...); accepted {
+		s.t.Error(safety.Violation, "a delivery was acknowledged although the replica refuses it")
+	}
+	if id, accepted := s.send(s.ours.user(3)); !accepted || len(s.onReplica(id)) != 1 {
+		s.t.Error("another user's mail is held up")
+	}
+
+	for _, dir := range dirs {
+		setMode(dir, 0o700)
+	}
+	s.await("the users get mail again", func() bool { _, accepted := s.send(stalled...); return accepted })
 }
 
 func (s laneSite) confirmsNothingUnlogged() {

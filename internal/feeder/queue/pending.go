@@ -60,24 +60,41 @@ func (q *Queue) Failing(id mbox.UserID) bool {
 // Stalled returns those of the owners whose batches have been running or failing since before a time, sorted. No owners means all.
 // It returns none if the cause is probably not theirs: very many are stalled, or several with no other batch confirmed since.
 func (q *Queue) Stalled(owners []mbox.UserID, before time.Time) (stalled []mbox.UserID) {
-	count, sinceSuccess := 0, 0
+	if count, sinceSuccess := q.countStalled(before); count > maxStalled || sinceSuccess > maxRetries {
+		return nil
+	}
+
 	for id, since := range q.attempted {
-		if !since.Before(before) {
-			continue
-		}
-
-		count++
-		if !since.Before(q.succeeded) {
-			sinceSuccess++
-		}
-		if count > maxStalled || sinceSuccess > maxRetries {
-			return nil
-		}
-
-		if len(owners) == 0 || slices.Contains(owners, id) {
+		if since.Before(before) && (len(owners) == 0 || slices.Contains(owners, id)) {
 			stalled = append(stalled, id)
 		}
 	}
 	slices.Sort(stalled)
 	return stalled
+}
+
+// probe makes sync_client query the replica for a mailbox that neither server has.
+var probe = Entry{Line: "MAILBOX user.murder-probe", Owners: [2]mbox.UserID{"murder-probe", "murder-probe"}}
+
+// Probe adds a batch if Stalled names no owner only because no other has succeeded. On an idle backend, or one whose mail is
+// being deferred for that reason, none would.
+func (q *Queue) Probe(before, now time.Time) {
+	count, sinceSuccess := q.countStalled(before)
+	if owner := probe.Owners[0]; count <= maxStalled && sinceSuccess > maxRetries && q.owners[owner] == nil {
+		q.Add(probe, now)
+		q.Want([]mbox.UserID{owner}, q.position)
+	}
+}
+
+// countStalled returns how many owners are stalled since before a time, and how many of them since the last successful batch began.
+func (q *Queue) countStalled(before time.Time) (count, sinceSuccess int) {
+	for _, since := range q.attempted {
+		if since.Before(before) {
+			count++
+			if !since.Before(q.succeeded) {
+				sinceSuccess++
+			}
+		}
+	}
+	return count, sinceSuccess
 }

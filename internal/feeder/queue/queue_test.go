@@ -315,3 +315,31 @@ func TestStalledOwnersAreNamedWhileOthersSucceed(t *testing.T) {
 		t.Errorf("too many are stalled, but %q are blamed", got)
 	}
 }
+
+func TestIdleQueueProbesTheReplica(t *testing.T) {
+	q, now := New(marker), start
+	run := func(replicaWorks bool) (probes int) {
+		now = now.Add(time.Second)
+		q.Probe(now, now)
+		for b, ok := q.Next(now); ok; b, ok = q.Next(now) {
+			isProbe := b.Lines[0] == probe.Line
+			if q.Finish(b, isProbe && replicaWorks, now); isProbe {
+				probes++
+			}
+		}
+		return probes
+	}
+
+	for i := range maxRetries + 1 {
+		q.Add(entry(t, fmt.Sprint("MAILBOX user.u", i)), now)
+		if run(true) > 0 {
+			t.Fatalf("%d stalled owners need no probe", i)
+		}
+	}
+	if run(false) == 0 || q.Stalled(nil, now.Add(time.Second)) != nil {
+		t.Error("no probe was sent, or owners are blamed although it has failed")
+	}
+	if run(true) != 1 || len(q.Stalled(nil, now)) != maxRetries+1 || run(true) != 0 {
+		t.Errorf("want one more probe, and then all owners: %q", q.Stalled(nil, now))
+	}
+}
