@@ -11,11 +11,15 @@ import (
 	"testing"
 
 	"murder/test/cyrus"
+	"murder/test/kit/mailuser"
 )
 
 // Cyrus commits the DAV database before the index. The test leaves what a crash in between does: the old index, and the rest new.
-func TestEventSurvivesCrashDuringPUT(t *testing.T) {
+func TestCrashDuringUploadKeepsTheStoredVersion(t *testing.T) {
 	s := newSite(t)
+	if !cyrus.AtLeast(t, 3, 6) {
+		t.Skip("needs mailbox_legacy_dirs, and scripts in a mailbox")
+	}
 	n := s.be1
 	if err := errors.Join(n.RunSyncWatch(s.cluster, "f1"), n.Configure("mailbox_legacy_dirs: yes"), n.Restart()); err != nil {
 		t.Fatal(err)
@@ -29,13 +33,17 @@ func TestEventSurvivesCrashDuringPUT(t *testing.T) {
 	users, indexes := []string{"u1", "nobox"}, map[string][]byte{}
 	for _, user := range users {
 		c := connect(t, s.url, user)
-		path, index := c.put("kept", "LOCATION:acknowledged"), calendarIndex(t, n, user)
-		text, err := os.ReadFile(index)
-		if err != nil {
-			t.Fatal(err)
-		}
-		indexes[index] = text
+		path := c.put("kept", "LOCATION:acknowledged")
+		saveIndex(t, n, "user."+user+".#calendars.Default", indexes)
 		c.want(http.StatusNoContent, "PUT", path, event("kept", "LOCATION:interrupted"), calendarType)
+	}
+	sieve := func(commands ...string) (string, error) {
+		return mailuser.User{Name: "u2"}.Sieve(n.Addr(cyrus.SievePort), commands...)
+	}
+	_, first := sieve(`PUTSCRIPT "s" "keep; /* acknowledged */"`, `SETACTIVE "s"`)
+	saveIndex(t, n, "user.u2.#sieve", indexes)
+	if _, second := sieve(`PUTSCRIPT "s" "keep; /* interrupted */"`); first != nil || second != nil {
+		t.Fatal(first, second)
 	}
 
 	n.Kill()
@@ -65,13 +73,22 @@ func TestEventSurvivesCrashDuringPUT(t *testing.T) {
 			t.Errorf("the next event of %s has replaced the first", user)
 		}
 	}
+	eventually(t, "the script is readable and active", func() bool {
+		text, err := sieve(`GETSCRIPT "s"`, "LISTSCRIPTS")
+		return err == nil && strings.Contains(text, "acknowledged") && strings.Contains(text, "ACTIVE")
+	})
 }
 
-func calendarIndex(t *testing.T, n *cyrus.Node, user string) string {
+// saveIndex adds a mailbox's index to files, by its path.
+func saveIndex(t *testing.T, n *cyrus.Node, mailbox string, files map[string][]byte) {
 	t.Helper()
-	dir, err := n.Exec("mbpath", "-m", "user."+user+".#calendars.Default")
+	dir, err := n.Exec("mbpath", "-m", mailbox)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return filepath.Join(strings.TrimSpace(dir), "cyrus.index")
+
+	path := filepath.Join(strings.TrimSpace(dir), "cyrus.index")
+	if files[path], err = os.ReadFile(path); err != nil {
+		t.Fatal(err)
+	}
 }
