@@ -44,9 +44,13 @@ func corrupt(name string, cause error) error {
 	return &StoreError{name, fmt.Errorf("%w: %w", ErrCorrupt, cause)}
 }
 
+// encoding suits mail, most of which is base64 without repetitions. Entropy coding takes a quarter off that, but by default
+// the library skips it for such blocks.
+var encoding = []zstd.EOption{zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true)}
+
 // Only invalid options make these constructors fail.
 var (
-	encoders = sync.Pool{New: func() any { z, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1)); return z }}
+	encoders = sync.Pool{New: func() any { z, _ := zstd.NewWriter(nil, encoding...); return z }}
 	decoders = sync.Pool{New: func() any { z, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)); return z }}
 )
 

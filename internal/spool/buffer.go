@@ -7,8 +7,12 @@ import (
 	"os"
 )
 
-// bufferMemory is how much a Buffer holds before it needs a file: Cyrus's list of about 1,500 messages.
-const bufferMemory = 512 << 10
+const (
+	// bufferMemory is how much a Buffer holds before it needs a file: Cyrus's list of about 1,500 messages.
+	bufferMemory = 512 << 10
+	// maxBuffer stops a sender that never ends. It is four times the largest message that Cyrus's index can describe.
+	maxBuffer = 16 << 30
+)
 
 // Buffer holds bytes. Close it after use.
 type Buffer struct {
@@ -40,6 +44,9 @@ func (b *Buffer) Write(p []byte) (int, error) {
 }
 
 func (b *Buffer) flush() (err error) {
+	if b.Size() > maxBuffer {
+		return fmt.Errorf("it would exceed %d GiB", maxBuffer>>30)
+	}
 	if b.file == nil {
 		if b.file, err = unlinkedFile(b.Dir); err != nil {
 			return err
