@@ -176,6 +176,8 @@ type NodeStatus struct {
 	Clients           int       `json:"clients,omitempty"`                   // sessions of mail clients
 	DiskFree          uint64    `json:"disk_free,omitempty"`                 // bytes, in the data directory
 	ClientCertExpires time.Time `json:"client_certificate_expires,omitzero"` // of the certificate shown to clients
+	// MailBackups is what a coordinator knows about all backup nodes.
+	MailBackups []MailBackup `json:"mail_backups,omitempty"`
 	// WantedVoters is the node's cluster.voters.
 	WantedVoters int `json:"wanted_voters,omitempty"`
 	// BackendLogins has each backend's last successful login at this node's MUPDATE server.

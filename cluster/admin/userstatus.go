@@ -19,6 +19,7 @@ type UserStatus struct {
 	Quota   []UserQuota `json:"quota,omitempty"`
 
 	Script *SieveScript `json:"script,omitempty"` // the active one, if it could be read
+	Backup *UserBackup  `json:"backup,omitempty"` // if the site backs up its mail
 
 	Deliveries []Delivery `json:"deliveries"` // newest first; at most 100, of the last 24 hours
 	Logins     []Login    `json:"logins"`     // likewise

@@ -47,6 +47,9 @@ func (o *Operator) Findings(ctx context.Context) []admin.Finding {
 	f.list = slices.Concat(f.list, outages, settings, ofNodes(s.Nodes, outages))
 	if s.ClusterID != "" && s.Refused == "" {
 		f.list = siteOf(s, o.node.State()).withImpacts(f.list)
+		if o.MailBackups != nil {
+			f.list = append(f.list, o.MailBackups(s)...)
+		}
 	}
 	if f.list == nil {
 		f.list = []admin.Finding{}

@@ -16,6 +16,8 @@ type Operator struct {
 	Outages func(context.Context) []admin.Finding
 	// Settings returns one finding for each setting that differs between nodes. It may be nil.
 	Settings func(context.Context) []admin.Finding
+	// MailBackups returns the findings about the backups of the mail. It may be nil.
+	MailBackups func(admin.Status) []admin.Finding
 
 	id      string // of the node
 	node    Node

@@ -257,6 +257,29 @@ groups:
           summary: "the newest scheduled backup on {{ $labels.instance }} is more than two days old"
           runbook: "murderctl doctor"
           description: "Look for 'backup failed' in that node's log. backup.dir must exist, have free space, and be writable in the systemd unit. See docs/guides/backups.md#back-up-the-map."
+      - alert: MurderMailBackupOld
+        expr: max by (backend) (murder_mail_backup_age_seconds > 2 * murder_mail_backup_interval_seconds)
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.backend }} has accounts without a backup for twice backup.mail.every"
+          runbook: "murderctl doctor"
+          description: "The command shows the cause: a backup node that is down, a repository that is full or not mounted, an unreachable backend, or one that no backup node covers. Correct it, and run murderctl backup mail run. A first run can take days; murderctl status shows its progress."
+      - alert: MurderMailBackupIncomplete
+        expr: max by (backend) (murder_mail_backup_incomplete_accounts) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the last backup could not read all mail on {{ $labels.backend }}"
+          runbook: "murderctl backup mail run"
+          description: "The command tries again, and lists each account with the cause. Unreadable mail keeps its earlier backup. Start a backend that is down. If a folder or message is corrupt, repair it on the backend with cyrus reconstruct, and restore what is then missing with murderctl backup mail restore."
+      - alert: MurderMailBackupCorrupt
+        expr: max by (backup_node) (murder_mail_backup_faults) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "the repository of {{ $labels.backup_node }} has corrupt or absent objects"
+          runbook: "murderctl backup mail verify --all"
+          description: "The command lists the affected accounts and objects. Check the disk or the bucket's lifecycle rules, and put those objects back if you have older versions of them. Then run murderctl backup mail run, which stores the mail again if the backend still has it, and ends the alert."
   - name: murder-mail
     rules:
       - alert: MurderBackendDown

@@ -289,6 +289,35 @@ tests:
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 11m, exp_samples: [{labels: '{alertname="MurderBackupOld"}', value: 1}]}
+  - name: MurderMailBackupOld
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_mail_backup_age_seconds{instance="c1", backend="be1", backup_node="c3"}', values: 172800x10 172801x10}
+      - {series: 'murder_mail_backup_interval_seconds{instance="c1", backend="be1", backup_node="c3"}', values: 86400x21}
+      - {series: 'murder_mail_backup_age_seconds{instance="c2", backend="be1", backup_node="c3"}', values: 172800x10 172801x10}
+      - {series: 'murder_mail_backup_interval_seconds{instance="c2", backend="be1", backup_node="c3"}', values: 86400x21}
+      - {series: 'murder_mail_backup_age_seconds{instance="c1", backend="be2", backup_node="c2"}', values: 172801x21}
+      - {series: 'murder_mail_backup_interval_seconds{instance="c1", backend="be2", backup_node="c2"}', values: 604800x21}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 17m, exp_samples: [{labels: '{alertname="MurderMailBackupOld"}', value: 1}]}
+  - name: MurderMailBackupIncomplete
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_mail_backup_incomplete_accounts{instance="c1", backend="be1", backup_node="c3"}', values: 3x10 0x9 1x40}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 52m, exp_samples: [{labels: '{alertname="MurderMailBackupIncomplete"}', value: 1}]}
+  - name: MurderMailBackupCorrupt
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_mail_backup_faults{instance="c1", backup_node="c3"}', values: 0x10 2x10}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 11m, exp_samples: [{labels: '{alertname="MurderMailBackupCorrupt"}', value: 1}]}
   - name: MurderBackendDown
     interval: 1m
     input_series:

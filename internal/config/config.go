@@ -100,6 +100,8 @@ type Backup struct {
 	Dir   string   `toml:"dir" doc:"Directory for scheduled backups; it must exist. \"\" for none."`
 	Every Duration `toml:"every" doc:"Interval between backups."`
 	Keep  int      `toml:"keep" doc:"Number of backups to keep. Older ones are removed."`
+
+	Mail MailBackup `toml:"mail" doc:"[Backups of the mail](../guides/backups.md). A coordinator with a repository is a backup node."`
 }
 
 // Log is logging.
@@ -404,7 +406,7 @@ func Default(role string) *Config {
 		Gossip:  Gossip{Listen: ":7402"},
 		Admin:   Admin{Socket: DefaultSocket, Listen: "127.0.0.1:7403"},
 		Console: Console{Listen: []string{defaultConsole}},
-		Backup:  Backup{Every: seconds(3600), Keep: 48},
+		Backup:  Backup{Every: seconds(3600), Keep: 48, Mail: defaultMailBackup()},
 		Log:     Log{Level: "info", Format: "text"},
 		TLS:     TLS{MinVersion: "1.2"},
 		Users:   Users{AdminScope: "domain", Kerberos: Kerberos{Name: "%n"}, Certificate: []string{"email", "cn"}, RememberOutage: seconds(3600), Pause: seconds(3), Failures: 20, FailureEvery: seconds(30)},

@@ -40,9 +40,7 @@ func defaultMove() Move {
 func (c *Config) validateMove(k *checker) {
 	m := &c.Move
 	k.secret("move", m.PasswordFile, m.Password, c.Node.Development)
-	if m.Rate != 0 && m.Rate < MinRate {
-		k.add("move.rate", `write it like "40MB/s", or 0 for no limit`, "%d bytes per second is less than 1kB/s", m.Rate)
-	}
+	k.rate("move.rate", m.Rate)
 	if m.Authname != "" && m.PasswordFile == "" && m.Password == "" {
 		k.add("move.password_file", "name a file that holds the password of "+m.Authname, "is not set")
 	}

@@ -32,3 +32,9 @@ func (r *Rate) UnmarshalText(text []byte) error {
 	}
 	return &valueError{string(text), fmt.Sprintf(`%q is not a rate: write it like "40MB/s"`, text)}
 }
+
+func (k *checker) rate(key string, r Rate) {
+	if r != 0 && r < MinRate {
+		k.add(key, `write it like "40MB/s", or 0 for no limit`, "%d bytes per second is less than 1kB/s", r)
+	}
+}

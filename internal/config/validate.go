@@ -158,6 +158,7 @@ func (c *Config) validate() Problems {
 			k.add("backup.every", "", "%v is too short: want 1m or more", c.Backup.Every)
 		}
 	}
+	c.validateMailBackup(k)
 	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.oneOf("log.format", c.Log.Format, "text", "json")
 	c.validateTLS(k)

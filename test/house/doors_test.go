@@ -81,6 +81,7 @@ var doors = map[string]int{
 	"cluster/pairs/syncrep":       27,
 	"cluster/users/userstatus":    10,
 
+	"cluster/backup/mailbackup":   21,
 	"cluster/mailboxes/nearquota": 3,
 	"cluster/pairs/supervisor":    29,
 	"cluster/pairs/pairstatus":    17,

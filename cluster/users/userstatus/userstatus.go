@@ -61,6 +61,8 @@ type Config struct {
 	Bypassed func() bool
 	// UnprotectedFrom returns the time from which a backend's mail with one copy may not have reached its replica.
 	UnprotectedFrom func(*fsm.View, mbox.Server) time.Time
+	// LastSaved returns nil if the mail is not backed up.
+	LastSaved func(ctx context.Context, inbox mbox.Name) *admin.UserBackup
 	// TraceDir is where Recent is saved.
 	TraceDir string
 }
@@ -182,6 +184,9 @@ func (s *Service) gather(ctx context.Context, caller identity.Role, name string,
 
 	var lookups sync.WaitGroup
 	lookups.Go(func() { f.accounts = s.otherAccounts(ctx, &f) })
+	if s.cfg.LastSaved != nil {
+		lookups.Go(func() { status.Backup = s.cfg.LastSaved(ctx, who.Inbox) })
+	}
 	if seesMail(caller) {
 		lookups.Go(func() { status.Script, f.scriptProblem = s.checkScript(ctx, &f) })
 	} else {

@@ -20,7 +20,8 @@ import (
 )
 
 func newBackup(c *ctl) *cobra.Command {
-	return group("backup", "Save, verify and restore backups of the map", newBackupSave(c), newBackupInspect(c), newBackupVerify(c), newBackupExport(), newBackupDiff(c), newBackupRestore(c))
+	return group("backup", "Back up and restore the map and the mail", newBackupSave(c), newBackupInspect(c), newBackupVerify(c), newBackupExport(), newBackupDiff(c), newBackupRestore(c),
+		newBackupMail(c))
 }
 
 func newBackupSave(c *ctl) *cobra.Command {

@@ -131,6 +131,9 @@ func (o overview) print(w io.Writer, wide bool) error {
 	if len(o.Cluster.Zones) > 0 {
 		part("Zones", "", "", "murderctl status -o wide", zoneRows(o.Cluster))
 	}
+	if rows := o.mailBackups(); len(rows) > 0 {
+		part("Backups", "", "", "murderctl status -o wide", rows)
+	}
 	part("Jobs", "jobs", "none running", "murderctl move status", o.jobs())
 	o.Findings, t.Foot = admin.WithoutRepeats(o.Findings), "\nNo problems found."
 	if problems := len(slices.DeleteFunc(slices.Clone(o.Findings), func(f admin.Finding) bool { return f.Level != admin.LevelProblem })); problems > 0 {
@@ -260,6 +263,13 @@ func describeTakeover(s pairstatus.Status) string {
 		return fmt.Sprintf("its failover to %s is at the step %s", s.Replica, cmp.Or(j.Step, pairjob.StepFencing))
 	}
 	return fmt.Sprintf("its failover to %s has stopped before its end", s.Replica)
+}
+
+func (o overview) mailBackups() (rows []string) {
+	for _, b := range o.Cluster.MailBackups() {
+		rows = append(rows, b.Summary(time.Now()))
+	}
+	return rows
 }
 
 func (o overview) jobs() (rows []string) {

@@ -118,6 +118,9 @@ func whereabouts(s admin.UserStatus) string {
 	for _, q := range s.Quota {
 		text += fmt.Sprintf(" Quota: %s (%s %%).", q.Usage(), admin.Number(q.Percent()))
 	}
+	if s.Backup != nil {
+		text += "\nLast backup: " + s.Backup.Summary(s.At) + "."
+	}
 	return text
 }
 

@@ -20,6 +20,7 @@ import (
 	"murder/cluster/backends/checkup"
 	"murder/cluster/backends/enroll"
 	"murder/cluster/backends/grants"
+	"murder/cluster/backup/mailbackup"
 	"murder/cluster/mailboxes/reconcile"
 	"murder/cluster/members/removal"
 	"murder/cluster/moves/drain"
@@ -57,6 +58,7 @@ func (d *daemon) routes() []admin.Route {
 		reconcile.Routes(&d.reconciler),
 		move.Routes(&d.mover),
 		drain.Routes(&d.planner),
+		mailbackup.Routes(&d.mailBackup),
 		grants.Routes(&d.identities.grants),
 		enroll.Routes(&d.enroll),
 		failover.Routes(&d.failover),

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/backends/checkup"
 	"murder/cluster/backends/mtawait"
+	"murder/cluster/backup/mailbackup"
 	"murder/cluster/mailboxes/provision"
 	"murder/cluster/mailboxes/reconcile"
 	"murder/cluster/moves/drain"
@@ -25,6 +27,7 @@ import (
 	clusterservice "murder/cluster/service"
 	"murder/cluster/service/jobs"
 	"murder/internal/backend"
+	"murder/internal/config"
 	"murder/internal/mbox"
 	"murder/internal/placement"
 )
@@ -68,6 +71,9 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.switchover.Register(h, switchover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Occupants: d.services.occupants,
 		Socketmap: d.cfg.Serves() && d.cfg.Listens("socketmap"), MTAWait: mtaWait})
 	d.planner.Register(h, drain.Config{Mover: &d.mover, Backends: registry, Placement: d.servedPlacement})
+	d.mailBackup.Register(h, mailbackup.Config{Backends: registry, TempDir: d.cfg.Node.DataDir,
+		Settings: func() config.MailBackup { return d.current().Backup.Mail },
+		SaveMap:  func(ctx context.Context, w io.Writer) error { return d.node.Backup(ctx, w) }})
 }
 
 func (d *daemon) syncrepConfig(registry *backends.Registry) syncrep.Config {

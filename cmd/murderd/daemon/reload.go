@@ -127,6 +127,7 @@ func (d *daemon) apply(cfg *config.Config) error {
 		login.SetRights(d.rights())
 	}
 	d.backups.Configure(cfg.Backup)
+	d.mailBackup.Reload()
 	d.domains.Set(cfg.Socketmap.ASCIIDomains())
 	d.node.Backends().SetAdmin(adminSettings(cfg, d.network))
 	d.services.reload(cfg)

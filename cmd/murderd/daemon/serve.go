@@ -27,6 +27,7 @@ import (
 	"murder/cluster/backends/delegate"
 	"murder/cluster/backends/enroll"
 	"murder/cluster/backup"
+	"murder/cluster/backup/mailbackup"
 	"murder/cluster/mailboxes/provision"
 	"murder/cluster/mailboxes/reconcile"
 	"murder/cluster/mailboxes/undelete"
@@ -145,6 +146,7 @@ type daemon struct {
 	isolation  isolation.Service
 	operations operations
 	backups    *backup.Scheduler
+	mailBackup mailbackup.Service
 	sessions   sessions.Service
 	provision  provision.Service
 	undeleter  undelete.Service
@@ -346,6 +348,7 @@ func (d *daemon) openNode() error {
 	}
 	node.Operator.Outages = d.pairStatus.Outages
 	node.Operator.Settings = d.settings.Findings
+	node.Operator.MailBackups = d.mailBackup.Findings
 	d.node = node
 	return nil
 }

@@ -156,6 +156,7 @@ func unwritable(c *config.Config) (problems []error) {
 		return nil
 	})
 	check("backup.dir", c.Backup.Dir, "write to")
+	check("backup.mail.repository", c.Backup.Mail.Repository, "write to")
 	check("lmtp.spool_dir", c.LMTP.SpoolDir, "write to")
 	check("users.saslauthd", c.Users.Saslauthd, "connect to")
 	sockets := map[string][]string{"admin.socket": {c.Admin.Socket}, "lmtp.listen": c.LMTP.Listen, "lmtp.listen_trusted": c.LMTP.ListenTrusted, "socketmap.listen": c.Socketmap.Listen}

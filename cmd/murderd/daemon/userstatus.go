@@ -23,6 +23,7 @@ func (d *daemon) registerUserStatus(h *clusterservice.Host) {
 		},
 		Bypassed:        func() bool { return !d.domains.LastBackendLookup().IsZero() },
 		UnprotectedFrom: syncrep.UnprotectedFrom,
+		LastSaved:       d.mailBackup.LastSaved,
 		TraceDir:        d.traceDir(),
 	}
 	if d.cfg.Serves() {
