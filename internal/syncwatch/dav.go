@@ -52,7 +52,7 @@ func RepairDAV(ctx context.Context, pid int, log *slog.Logger) {
 	if last, crashed := lastRun(file, started); crashed {
 		c.rebuildDAV(ctx, dir, changedDAV(os.DirFS(dir), last.Add(-maxCommit)), log)
 	}
-	if ctx.Err() != nil { // the next start repeats the repair
+	if ctx.Err() != nil || !c.runs() { // the next start repeats the repair
 		return
 	}
 
@@ -62,9 +62,14 @@ func RepairDAV(ctx context.Context, pid int, log *slog.Logger) {
 			log.Warn("cannot record that Cyrus runs, so calendars may not be repaired after a crash", "err", err)
 		}
 	}
-	if _, _, err := c.files(); err == nil { // systemd stops this service before a master that still runs
+	if c.runs() { // systemd stops this service before a master that still runs
 		_ = os.Remove(file) // otherwise the next start rebuilds a few databases needlessly
 	}
+}
+
+func (c cyrus) runs() bool {
+	_, _, err := c.files()
+	return err == nil
 }
 
 // lastRun returns when a master other than the one with that start time was last known to run.
@@ -121,7 +126,9 @@ func rebuildOne(ctx context.Context, tools cyrushost.Tools, dir, file string) (u
 	defer cancel()
 
 	user, named := userInName(file)
-	if !named {
+	if named { // if mailboxes.db has lost the user, the new database would be empty
+		_, err = cyrushost.Run(ctx, "", tools.Args("mbpath", "-s", "-u", "--", user)...)
+	} else {
 		user, err = ownerOf(ctx, tools, filepath.Join(dir, path.Dir(file)))
 	}
 	if err == nil {
