@@ -46,7 +46,7 @@ services:
   c1:
     <<: *coordinator
     hostname: c1
-    volumes: ["c1:/var/lib/murder", "etc-coordinator:/etc/murder:ro", "./coordinator.toml:/etc/murder/murderd.toml:ro"]
+    volumes: ["c1:/var/lib/murder", "etc-coordinator:/etc/murder:ro", "./c1.toml:/etc/murder/murderd.toml:ro", "mail-backups:/var/backups/murder-mail", "backup-key:/etc/murder-backup"]
     ports: ["127.0.0.1:${SITE_HELPDESK-27405}:7405"]
   c2:
     <<: *coordinator
@@ -140,10 +140,14 @@ services:
       - etc-be1r:/out/be1r
       - etc-be2:/out/be2
       - etc-mta:/out/mta
+      - mail-backups:/out/mail-backups
+      - backup-key:/out/backup-key
 
 volumes:
   accounts:
-  backups: # shared by the Cyrus servers, in place of a backup host
+  backups: # shared by the Cyrus servers, for copies of their files
+  backup-key:
+  mail-backups:
   c1:
   c2:
   c3:

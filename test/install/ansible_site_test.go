@@ -14,7 +14,8 @@ const (
 	playbookLimit = 20 * time.Minute
 	ansibleGuide  = "guides/ansible.md"
 	// ldapPassword stands for the secrets that an inventory can have.
-	ldapPassword = "inventory-secret-7Qx"
+	ldapPassword    = "inventory-secret-7Qx"
+	backupKeyPrefix = "AGE-SECRET-KEY-1"
 )
 
 var recapChanges = regexp.MustCompile(`(?m)^(\w+)\.example\.org +: ok=\d+ +changed=[1-9]`)
@@ -91,9 +92,26 @@ func (s *ansibleSite) wantChanges(want string, flags ...string) {
 	}
 }
 
+// checkBackup runs a backup, and reads it with the key that the playbook has fetched. No other host may have that key.
+func (s *ansibleSite) checkBackup(node string) {
+	s.hosts["c2"].until("", "murderctl backup mail run")
+	s.control.run(`[ "$(stat -c %a site/backup.key)" = 600 ]; rm -rf murder-mail
+		ssh ` + node + `.example.org tar -C /var/backups -c murder-mail | tar -x`)
+	const fromCopy = " --repository murder-mail --key-file site/backup.key"
+	s.control.run("bin/murderctl backup mail verify --all" + fromCopy)
+	s.control.run(`bin/murderctl backup mail list jane -o json` + fromCopy + ` | grep '"messages": [1-9]'`)
+
+	for name, m := range s.hosts {
+		if name != node {
+			m.run("! grep -rq " + backupKeyPrefix + " /etc/murder /etc/imapd.conf /var/lib/murder")
+		}
+	}
+}
+
 // checkLogs looks for the site's secrets in Ansible's output, and in the journals, where modules log their arguments.
 func (s *ansibleSite) checkLogs() {
 	logs, secrets := s.log.String(), []string{"murder-join-ey", "PRIVATE KEY", ldapPassword}
+	secrets = append(secrets, strings.Fields(s.control.run("grep ^"+backupKeyPrefix+" site/backup.key; base64 site/backup.key"))...)
 	for _, m := range s.hosts {
 		journal, _ := m.shell("journalctl", "")
 		logs += journal

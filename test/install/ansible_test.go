@@ -26,6 +26,7 @@ func TestAnsible(t *testing.T) {
 		node.until("Through Postfix.", curl("jane", "'INBOX;MAILINDEX=1'"))
 		node.until("", "ls /var/backups/murder/*")
 	})
+	s.step("the mail is backed up", func() { s.checkBackup("c1") })
 
 	mail := startTraffic(s.control, "c2.example.org")
 	s.step("the backend is destroyed, and fails over", func() {
@@ -40,6 +41,7 @@ func TestAnsible(t *testing.T) {
 		s.play(s.build)
 		node.succeeds("murderctl backend replica list", protected, "after 20s")
 		mail.finish(s.hosts["be1"], s.hosts["be1r"])
+		s.checkBackup("c1")
 	})
 	s.step("another run changes nothing", func() {
 		s.hosts["be1r"].keeps(snapshot, func() { s.wantChanges("") })
@@ -105,6 +107,7 @@ func TestAnsibleTwoDataCentres(t *testing.T) {
 			"north: its loss would cost a failover of be1", "south: its loss would cost a failover of be2")
 		deliver("edge2")
 	})
+	s.checkBackup("c3")
 	s.hosts["f2"].run("test ! -e /etc/murder/secrets/mover -a ! -e /etc/murder/secrets/coordinators")
 	s.checkLogs()
 

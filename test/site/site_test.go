@@ -42,6 +42,7 @@ func TestSite(t *testing.T) {
 			t.Errorf("mail for an unknown user: %v", err)
 		}
 	})
+	s.step("the mail is backed up", s.backUpMail)
 	s.step("new mail is pushed", s.pushMail)
 	s.step("Sieve forwards, replies and rejects", s.sieveSendsMail)
 	s.underLoad("switch be1 over to its replica, and back", false, func() {

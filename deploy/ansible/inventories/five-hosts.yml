@@ -12,7 +12,9 @@ all:
 
 murder_coordinators:
   hosts:
-    c[1:3].example.org:
+    # The backup node. Mount a disk for all mail there, or name a bucket: docs/guides/backups.md.
+    c1.example.org: {murder_backup_repository: /var/backups/murder-mail}
+    c[2:3].example.org:
 
 murder_frontends:
   hosts:

@@ -16,7 +16,8 @@ murder_coordinators:
   hosts:
     c1.example.org: {murder_zone: north}
     c2.example.org: {murder_zone: south}
-    c3.example.org: {murder_tie_breaker: true}
+    # Also the backup node. Mount a disk for all mail there, or name a bucket: docs/guides/backups.md.
+    c3.example.org: {murder_tie_breaker: true, murder_backup_repository: /var/backups/murder-mail}
 
 murder_frontends:
   hosts:

@@ -73,3 +73,14 @@
     - name: Check the Cyrus servers, unless --limit excludes one
       ansible.builtin.import_role: {name: murder.cluster.murder, tasks_from: protected}
       when: ansible_play_hosts | length == groups.murder_backends | length
+
+# One at a time, so that all backup nodes get the same key.
+- name: Set up the mail backups
+  hosts: murder_coordinators
+  serial: 1
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Create the repository, and copy its key
+      ansible.builtin.import_role: {name: murder.cluster.murder, tasks_from: backup}

@@ -36,6 +36,15 @@ murder_smtp_host: ""
 # Your own options for imapd.conf. To remove one there, leave its value empty here. Example: {maxmessagesize: "50000000"}
 murder_imapd_options: {}
 
+# For a coordinator that backs up the mail: s3://HOST/BUCKET/PREFIX, or /var/backups/murder-mail with a disk mounted there.
+murder_backup_repository: ""
+# For S3: a file in the format of ~/.aws/credentials.
+murder_backup_credentials_file: ""
+# With several backup nodes: this one's backends. Empty: all that no other lists.
+murder_backup_backends: []
+# The copy of the backups' key. The first run creates it, and a rebuilt node gets it back.
+murder_backup_key: "{{ inventory_dir }}/backup.key"
+
 # The domains that the MTAs accept mail for, and more settings for their main.cf.
 murder_domains: []
 murder_postfix_settings: {}

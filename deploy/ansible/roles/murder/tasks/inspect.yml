@@ -27,6 +27,12 @@
       Set murder_domains to a list of your mail domains.: "{{ not murder_is_mta or murder_domains is not string and murder_domains is truthy }}"
       murder_imapd_options has an option that murderctl backend join manages.: >-
         {{ murder_imapd_text | select('match', murder_managed_options, ignorecase=true) | list | length == 0 }}
+      Set murder_backup_repository only for a coordinator.: "{{ not murder_backup_repository or murder_is_coordinator }}"
+      Set murder_backup_repository to /var/backups/murder-mail, or to an s3:// address with murder_backup_credentials_file.: >-
+        {{ not murder_backup_repository or murder_backup_repository == murder_backup_directory
+           or murder_backup_repository is match('s3://') and murder_backup_credentials_file is truthy }}
+      Only one backup node can be without murder_backup_backends.: >-
+        {{ murder_backup_nodes | map(attribute='murder_backup_backends', default=[]) | reject | list | length <= 1 }}
       Set both murder_tls_cert and murder_tls_key, or neither.: "{{ (not murder_tls_cert) == (not murder_tls_key) }}"
 
 - name: Find the package manager

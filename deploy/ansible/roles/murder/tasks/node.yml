@@ -32,6 +32,15 @@
   no_log: true
   diff: false
 
+- name: Store the credentials for the backups' bucket
+  ansible.builtin.copy:
+    src: "{{ murder_backup_credentials_file }}"
+    dest: /etc/murder/secrets/backup-s3
+    group: murder
+    mode: "0640"
+  when: murder_backup_repository is truthy and murder_backup_credentials_file is truthy
+  diff: false
+
 - name: Generate a self-signed certificate
   ansible.builtin.shell:
     cmd: >-

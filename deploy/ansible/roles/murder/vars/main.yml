@@ -33,6 +33,12 @@ murder_actual_partner: "{{ [murder_pair.backend, murder_pair.replica] | reject('
 # In check mode, nothing was installed or started that later tasks could query.
 murder_can_query: "{{ not ansible_check_mode or murder_service.rc == 0 }}"
 
+# The only directory that the systemd unit offers for mail backups.
+murder_backup_directory: /var/backups/murder-mail
+murder_backup_nodes: >-
+  {{ groups.murder_coordinators | map('extract', hostvars) | selectattr('murder_backup_repository', 'defined')
+     | selectattr('murder_backup_repository') | list }}
+
 murder_marker: "# Written by the Ansible collection murder.cluster. Make changes in the inventory."
 
 murder_cyrus_packages:
