@@ -131,5 +131,5 @@ func explain(err error) (temporary bool, _ error) {
 	case r.StatusCode == http.StatusForbidden, strings.Contains(r.Code, "Token"):
 		return false, fmt.Errorf("%.64s: check the credentials, their permissions on the bucket, and this host's clock", r.Code)
 	}
-	return busy, fmt.Errorf("%.64s (%.200q): check the S3 server", r.Code, err)
+	return busy, fmt.Errorf("%.64s (%.200q): check the S3 server", r.Code, r.Message)
 }
