@@ -59,7 +59,7 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 	postfix fetchmail mpop getmail6 sieve-connect cyrus-nntpd tin libgnutls-dane0 libidn12 \
 	slapd postgresql mariadb-server pgbouncer krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit \
 	iproute2 strace openssl procps mmdebstrap haproxy nftables cyrus-replication cyrus-caldav python3-caldav vdirsyncer chromium \
-	ipmitool openipmi libvirt-clients python3-pexpect python3-pycurl btrfs-progs xfsprogs
+	ipmitool openipmi libvirt-clients python3-pexpect python3-pycurl btrfs-progs xfsprogs age zstd jq
 
 # Debian lets Exim stand beside no other MTA, so it is unpacked, not installed.
 EXIM = bin/exim/usr/sbin/exim4
