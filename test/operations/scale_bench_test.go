@@ -147,10 +147,12 @@ func withCrowd(t testing.TB, count int, folders []string, test func(*site, []*pr
 			s.usePrintedServices(n)
 		}
 
-		s.mustOperate("backend", "replica", "sync", backend.Server, "prefer")
-		s.mustOperate("backend", "replica", "auto", backend.Server, "--after", crowdWait.String())
-		if !await(crowdLimit, func() bool { return s.pairOf(backend).Protected }) {
-			fail(stopped, "the pair does not become protected")
+		// An automatic failover is refused until a marker has passed the relay.
+		for _, setting := range [][]string{{"sync", backend.Server, "prefer"}, {"auto", backend.Server, "--after", crowdWait.String()}} {
+			s.mustOperate(append([]string{"backend", "replica"}, setting...)...)
+			if !await(crowdLimit, func() bool { return s.pairOf(backend).Protected }) {
+				fail(stopped, "the pair does not become protected")
+			}
 		}
 		s.operate("backend", "check", backend.Server) // its marker proves that the replica has these users, and not earlier ones
 		test(s, users)
