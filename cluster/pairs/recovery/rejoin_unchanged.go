@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"murder/cluster/pairs/pairjob"
+	"murder/fsm"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
@@ -44,24 +45,38 @@ func (t *transfer) findInPlace(ctx context.Context, journal cyrussync.Journal) (
 	}
 
 	for _, server := range []mbox.Server{t.failover.Backend, t.keeper} {
-		c, err := t.client(ctx, server)
-		if err != nil {
-			return nil, err
+		if len(entries) == 0 {
+			break
 		}
-		folders, err := c.States(ctx, slices.Sorted(maps.Keys(entries)))
+		ids, err := t.listIDs(ctx, server)
 		if err != nil && !isRefusal(err) {
 			return nil, err
 		}
-
-		inPlace := map[mbox.Name]cyrussync.JournalEntry{}
-		for _, f := range folders {
-			if e := entries[f.Name]; e.UniqueID == f.UniqueID {
-				inPlace[f.Name] = e
-			}
-		}
-		entries = inPlace
+		maps.DeleteFunc(entries, func(root mbox.Name, e cyrussync.JournalEntry) bool { return ids[root] != e.UniqueID })
 	}
 	return entries, nil
+}
+
+// listIDs returns the unique IDs of a server's roots. Opening them would take Cyrus several times as long.
+func (t *transfer) listIDs(ctx context.Context, server mbox.Server) (map[mbox.Name]string, error) {
+	c, err := t.client(ctx, server)
+	if err != nil || !c.HasIDs() {
+		return nil, err
+	}
+	naming, err := c.Naming(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	ids := map[mbox.Name]string{}
+	err = c.IDs(ctx, func(listed mbox.Extern, id string) {
+		for _, name := range naming.Internal(listed) {
+			if name == fsm.MoveRoot(name) {
+				ids[name] = id
+			}
+		}
+	})
+	return ids, err
 }
 
 // rejoinInBatches finishes the unchanged roots, and returns them. It leaves those that repairFiles must read first.
