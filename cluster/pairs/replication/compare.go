@@ -136,6 +136,7 @@ type comparer struct {
 	diffs  differences
 	queue  []mbox.Name // names that only the replica lists, still to be compared
 	cursor mbox.Name   // of the sweep
+	began  time.Time   // of the sweep
 	due    time.Time   // of the next sweep
 	swept  time.Time   // when the first sweep since the replica was last away ended
 
@@ -195,7 +196,7 @@ func (c *comparer) round(ctx context.Context) {
 	var names []mbox.Name
 	var next mbox.Name
 	if sweeping {
-		names, next = sweep(v, c.backend, c.cursor)
+		names, next = c.nextStep(v)
 	}
 	c.mu.Lock()
 	marked, refused := c.marked, c.progress.seen.Refused
@@ -214,6 +215,9 @@ func (c *comparer) round(ctx context.Context) {
 	atBackend, backendErr := c.positions(ctx, c.backend, names)
 	now := c.host.Now()
 	atReplica, replicaErr := c.positions(ctx, c.replica, names)
+	if c.cursor == "" { // its connections may have closed before ours opened, which would hide a restart
+		c.shared.Store(nil)
+	}
 	if backendErr == nil {
 		backendErr = c.checkOmitted(ctx, c.backend, c.omitted(c.backend, names, atBackend), atReplica, c.diffs)
 	}
@@ -256,6 +260,17 @@ func (c *comparer) round(ctx context.Context) {
 		stray = c.strayCopies(ctx, v, c.diffs.lacking(before))
 	}
 	c.publish(v, c.diffs.reused(before, stray...))
+}
+
+// nextStep is sweep, but ends early if Complete has read all mailboxes since this sweep began.
+func (c *comparer) nextStep(v *fsm.View) (names []mbox.Name, next mbox.Name) {
+	shared := c.shared.Swap(nil)
+	if c.cursor == "" {
+		c.began = time.Now()
+	} else if shared.finishes(c.began) {
+		return slices.Collect(maps.Keys(shared.unequal)), ""
+	}
+	return sweep(v, c.backend, c.cursor)
 }
 
 // recordRound notes a round that has read both servers, and whether a mailbox that differed has changed on the replica.

@@ -28,6 +28,7 @@ type completion struct {
 	comparison       diff.Comparison
 	beforeLargeCopy  func() error
 	quotaRoots       map[mbox.Name]bool // of the mailboxes on either server
+	sweep            *sharedSweep
 	// The mailboxes that could not be copied: those whose user's inbox is elsewhere, those that the backend cannot open,
 	// and the others.
 	orphans, unreadable, left []mbox.Name
@@ -35,7 +36,7 @@ type completion struct {
 
 func (i *Inspector) newCompletion(barrier func(context.Context) error, beforeLargeCopy func() error) *completion {
 	c := &completion{Monitor: i.monitor, reader: i.monitor.newReader(), backend: i.backend, replica: i.replica,
-		beforeLargeCopy: beforeLargeCopy, quotaRoots: map[mbox.Name]bool{}}
+		beforeLargeCopy: beforeLargeCopy, quotaRoots: map[mbox.Name]bool{}, sweep: &sharedSweep{time.Now(), map[mbox.Name]bool{}}}
 	c.comparison = diff.Comparison{Test: diff.HasChanges, Read: c.readBoth, Wait: barrier}
 	return c
 }
@@ -59,11 +60,14 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 	}
 	if len(c.blocked()) == 0 {
 		for names := range c.sweepAll(c.backend) {
-			c.hurrySweep(c.backend) // for awaitMeasurement
+			if c.sweep.overflows() {
+				c.hurrySweep(c.backend) // for awaitMeasurement
+			}
 			if err := c.complete(ctx, names); err != nil {
 				return err
 			}
 		}
+		c.shareSweep(c.backend, c.sweep)
 	}
 
 	blocked := c.blocked()
@@ -151,6 +155,7 @@ func (c *completion) readBoth(ctx context.Context, names []mbox.Name) (atBackend
 	if atReplica, err = c.positions(ctx, c.replica, names); err != nil {
 		return nil, nil, &serverError{c.replica, err}
 	}
+	c.sweep.add(names, atBackend, atReplica)
 	for _, name := range names {
 		c.quotaRoots[atBackend[name].QuotaRoot], c.quotaRoots[atReplica[name].QuotaRoot] = true, true
 	}

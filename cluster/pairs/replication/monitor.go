@@ -74,6 +74,7 @@ type watcher struct {
 	pace             pace
 	hurry            chan struct{} // ends the pause between two rounds of the first sweep
 	spoolBack        atomic.Bool   // since the last comparison began; it may have been restored from a backup
+	shared           atomic.Pointer[sharedSweep]
 
 	mu      sync.Mutex
 	point   Point     // what is stored
