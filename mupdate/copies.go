@@ -24,3 +24,12 @@ func (c *conn) expectedCopy(view mbox.View, name mbox.Name) bool {
 	v, ok := view.(CopyView)
 	return ok && v.ExpectedCopy(name, c.syncing)
 }
+
+// pushesCopy reports whether a push names its expected copy of a mailbox that is active elsewhere. Its FIND and ACTIVATE then need
+// no quorum: a refusal deletes nothing, and the map ignores such a write. The view is no older than the push's LIST.
+//
+// Cyrus: a replica sends both for each of its mailboxes, one at a time (ctl_mboxlist.c, pop_mupdate_cb).
+func (c *conn) pushesCopy(view mbox.View, e mbox.Entry) bool {
+	elsewhere := e.State == mbox.Active && !e.Transfer && !e.Missing && e.Location.Server() != c.current(c.syncing)
+	return c.push != nil && !c.push.script && elsewhere && c.expectedCopy(view, e.Name)
+}

@@ -11,6 +11,13 @@ import (
 // find answers FIND (RFC 3656 section 4.5): at most one row. A voter confirms its copy first; a
 // learner that cannot goes on with what it has, but not for ctl_mboxlist, which deletes by the answer.
 func (c *conn) find(f *frame, args []string) error {
+	view := c.srv.cfg.Directory.View()
+	if e, _ := view.Get(c.name(args[0])); c.pushesCopy(view, e) {
+		c.withhold(e.Name)
+		c.reply(f.tag, "NO", conflictText(e.Name, e.Location))
+		return nil
+	}
+
 	learner := c.srv.cfg.Upstream != ""
 	limit := c.srv.cfg.CommandTimeout
 	if learner {
@@ -30,7 +37,7 @@ func (c *conn) find(f *frame, args []string) error {
 		c.srv.metrics.stale.Inc()
 		c.srv.watchOutage()
 	}
-	view := c.srv.cfg.Directory.View()
+	view = c.srv.cfg.Directory.View()
 	e, ok := view.Get(c.name(args[0]))
 	if ok {
 		if text := c.protect(view, &e); text != "" {

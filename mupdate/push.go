@@ -79,7 +79,7 @@ func (c *conn) pushWrite(tag string, w *mbox.Write) (queue bool, err error) {
 	case w.Kind == mbox.Activate && (w.ACL == mbox.WipeACL || known && deletions.DeletedElsewhere(w.Name, c.current(w.Location.Server()))):
 		p.left++
 		return false, c.acknowledge(tag, w.Kind)
-	case unverified && !exists:
+	case unverified && !exists, w.Kind == mbox.Activate && c.current(w.Location.Server()) == c.syncing && c.pushesCopy(view, cur):
 		return false, c.acknowledge(tag, w.Kind)
 	case w.Kind == mbox.Delete && exists && !cur.Transfer && c.speaksFor(cur.Location.Server()):
 		p.lacking[w.Name] = cur
