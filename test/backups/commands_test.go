@@ -3,9 +3,15 @@
 package backups
 
 import (
+	"context"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
+
+	"murder/cluster/admin"
+	"murder/test/kit/wait"
 )
 
 func TestInitRunAndList(t *testing.T) {
@@ -24,6 +30,7 @@ func TestInitRunAndList(t *testing.T) {
 	}
 	wantText(t, s.ctl(t, "backup", "mail", "init", "-o", "json"), `"changed": false`)
 	wantText(t, s.ctl(t, "user", "status", "u1"), "Last backup: none.")
+	s.awaitAlarms(t)
 
 	wantText(t, s.show(t, "backup", "mail", "run", "u1"), "c1: 1 account,")
 	wantText(t, s.show(t, "backup", "mail", "run", "--backend", "be2"), "c1: 1 account,")
@@ -49,6 +56,29 @@ func TestInitRunAndList(t *testing.T) {
 	s.keyFile = moved
 	wantText(t, s.ctl(t, append([]string{"backup", "mail", "list", "u1"}, s.direct()...)...), "user.u1")
 	wantText(t, s.show(t, append([]string{"backup", "mail", "verify", "--all"}, s.direct()...)...), "verified 2 backups, found 0 faults")
+}
+
+func TestRunOutlivesItsClientAndGivesWay(t *testing.T) {
+	s := startSite(t, siteOptions{})
+	s.create(t, s.be1, "u1")
+	s.create(t, s.be2, "u2")
+	noError(t, s.be1.Pause())
+
+	ctx, disconnect := context.WithCancel(t.Context())
+	var client sync.WaitGroup
+	client.Go(func() { s.Murderctl(ctx, "c1", "backup", "mail", "run") })
+	running := func() bool {
+		list := must[admin.Status](t)(s.Status(t.Context(), "c1")).MailBackups()
+		return strings.HasPrefix(list[0].Running, "saving")
+	}
+	wait.Until(t, patience, "the run has begun", running)
+	disconnect()
+	client.Wait()
+
+	wantText(t, s.ctl(t, "backup", "mail", "run", "u2"), "c1: 1 account,")
+	noError(t, s.be1.Resume())
+	s.AwaitOutput(t, "c1", "backup mail list u1", "user.u1")
+	s.ctl(t, "backup", "mail", "verify", "--all")
 }
 
 // show is ctl, and logs the output.

@@ -23,7 +23,7 @@ func (s *site) doctor() (problems []string) {
 	var list []advice
 	var open []admin.Finding
 	for _, f := range findings {
-		if f.Kind == "quorum" && !s.config.hasHosts() || f.Kind == "backup" { // one coordinator, and no scheduled backups
+		if f.Kind == "quorum" && !s.config.hasHosts() || f.Kind == "backup" || f.Kind == "mail-backup" && f.Verdict == "unconfigured" { // one coordinator, and no scheduled backups
 			continue
 		}
 		text := fmt.Sprintf("%s %s %s: %s -> %s", f.Level, f.Kind, f.Subject, f.Detail, f.Next)

@@ -65,7 +65,7 @@ func TestWhatOperatorsAreTold(t *testing.T) {
 
 	t.Run("status", func(t *testing.T) {
 		says(t, "f1", "status", true, "3 of 3 voters respond, 1 can fail", "1 of 1 frontend up", u1.Backend+": up, 1 user", "No problems found.",
-			"no node has scheduled backups")
+			"no node has scheduled backups", "no node backs up the mail")
 		says(t, "c1", "status -o json", true, `"ok": true`, `"jobs": []`, `"users": 1`)
 		says(t, "c1", "user list --server nosuch", false, "no backend")
 	})

@@ -69,7 +69,7 @@ func findings(v *fsm.View, status admin.Status, now time.Time) (list []admin.Fin
 	add := func(level, subject string, d admin.Diagnosis, format string, args ...any) {
 		list = append(list, admin.Finding{Level: level, Kind: "mail-backup", Subject: subject, Diagnosis: d, Detail: fmt.Sprintf(format, args...)})
 	}
-	all, run := status.MailBackups(), admin.Run("murderctl backup mail run")
+	all := status.MailBackups()
 	if len(all) == 0 && status.Leader != "" {
 		add(admin.LevelNotice, "", admin.Diagnose("unconfigured", "The mail is not backed up",
 			admin.Do("set backup.mail.repository on a coordinator, unless you back up the backends in another way").See(guide)),
@@ -84,13 +84,14 @@ func findings(v *fsm.View, status admin.Status, now time.Time) (list []admin.Fin
 				admin.Do("give another coordinator its [backup.mail] and key").When("if it is permanently lost"),
 				admin.Run("murderctl backup mail init --take-over").On("that coordinator")),
 				"the backup node does not respond, so nothing is saved to %s", b.Repository)
-		case b.Error != "":
-			add(admin.LevelProblem, b.Node, admin.Diagnose("failing", "Mail backups on "+b.Node+" are failing", admin.Do("correct the cause"), run),
+		case b.Error != "": // no run is advised: in a rebuilt cluster it would let the backups expire
+			add(admin.LevelProblem, b.Node, admin.Diagnose("failing", "Mail backups on "+b.Node+" are failing",
+				admin.Do("correct the cause; the node retries automatically")),
 				"%s", b.Error)
 		}
 		if b.Corrupt > 0 {
 			add(admin.LevelProblem, b.Node, admin.Diagnose("corrupt", "Mail backups on "+b.Node+" are corrupt",
-				admin.Do("check the storage, and save that mail again").Run(run.Command), admin.Run("murderctl backup mail verify --all")),
+				admin.Do("check the storage, and save that mail again").Run("murderctl backup mail run"), admin.Run("murderctl backup mail verify --all")),
 				"verification found %s in %s, in the backups of %s", admin.Count(b.Corrupt, "fault"), b.Repository, admin.Few(b.CorruptNames))
 		}
 		if b.Unversioned {

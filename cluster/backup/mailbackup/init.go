@@ -3,8 +3,10 @@ package mailbackup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
+	"syscall"
 	"time"
 
 	"murder/cluster/peer/outcome"
@@ -59,10 +61,18 @@ func (s *Service) initialize(ctx context.Context, req InitRequest) (InitResult, 
 	default:
 		result.Changed, err = true, mailrepo.Init(ctx, store, key, s.clusterID(), s.host.ID)
 	}
+	if errors.Is(err, syscall.EROFS) {
+		err = fmt.Errorf("%w: add the directory to ReadWritePaths with systemctl edit murderd, and restart it", err)
+	}
 	if err != nil {
 		return result, err
 	}
 
+	if result.Changed {
+		s.mu.Lock()
+		s.failure = "" // a run before this had no repository to write to
+		s.mu.Unlock()
+	}
 	s.refresh(ctx)
 	s.Reload()
 	result.NextRun = s.nextRun()

@@ -31,7 +31,7 @@ const (
 type knowledge struct {
 	record    admin.MailBackup
 	read      time.Time
-	blocked   bool // no scheduled run may start; record.Error says why
+	blocked   error // why no scheduled run may start
 	savedUpTo time.Time
 	finished  time.Time // the newest run
 	users     map[mbox.Name]admin.UserBackup
@@ -91,6 +91,9 @@ func (s *Service) refresh(ctx context.Context) {
 	}
 	if err := s.publish(ctx, k.record); err != nil {
 		s.host.Log.Warn("cannot publish the state of the mail backups", "err", err)
+		s.mu.Lock()
+		s.known.read = time.Time{} // the next tick tries again
+		s.mu.Unlock()
 	}
 }
 
@@ -106,13 +109,10 @@ func (s *Service) survey(ctx context.Context, cfg config.MailBackup, k knowledge
 	if k.record.Repository != cfg.Repository {
 		k.record = admin.MailBackup{Node: s.host.ID, Repository: cfg.Repository, Since: s.host.Now().UTC()}
 	}
-	k.record.Backends, k.record.Every, k.record.Error, k.read = nil, cfg.Every.Duration, "", time.Now()
-	for _, name := range cfg.Backends {
-		k.record.Backends = append(k.record.Backends, s.backendName(name))
-	}
+	k.record.Backends, k.record.Every, k.record.Error, k.read = s.listed(cfg), cfg.Every.Duration, "", time.Now()
 
 	err := s.readRepository(ctx, cfg, &k)
-	if k.blocked = err != nil; k.blocked {
+	if k.blocked = err; err != nil {
 		k.record.Error = brief(err.Error())
 	}
 	return k
@@ -166,23 +166,30 @@ func (s *Service) readRepository(ctx context.Context, cfg config.MailBackup, k *
 		k.users[e.Name] = admin.UserBackup{Saved: e.Saved, Node: s.host.ID, Problem: problemOf(e)}
 	}
 	k.record.Run, k.record.Results = run.Time, results(run, k.record.Results)
-	return checkMap(run, func(name mbox.Name) bool { _, ok := s.host.State().Get(name); return ok })
+
+	v, all := s.host.State(), append(slices.DeleteFunc(s.records(), func(b admin.MailBackup) bool { return b.Node == s.host.ID }), k.record)
+	return checkMap(run, func(name mbox.Name) bool {
+		e, ok := v.Get(name)
+		return ok && slices.ContainsFunc(all, func(b admin.MailBackup) bool { return covers(v, all, b, e.Location.Server()) })
+	})
 }
 
-// checkMap holds scheduled runs back if the map has lost most accounts, as in a rebuilt cluster. Runs would omit them, and
-// retention would then delete their only backups.
-func checkMap(run *mailrepo.Run, inMap func(mbox.Name) bool) error {
+var errSuspended = errors.New("scheduled runs are suspended")
+
+// checkMap holds scheduled runs back if no node would save most accounts again, as in a rebuilt cluster. Runs would omit them,
+// and retention would then delete their only backups.
+func checkMap(run *mailrepo.Run, remains func(mbox.Name) bool) error {
 	gone := 0
 	for _, e := range run.Accounts {
-		if !inMap(e.Name) {
+		if !remains(e.Name) {
 			gone++
 		}
 	}
 	if 2*gone <= len(run.Accounts) {
 		return nil
 	}
-	return fmt.Errorf("scheduled runs are suspended, because the map lacks %d of the newest run's %s: restore them, "+
-		"or accept that their backups expire by running murderctl backup mail run", gone, admin.Count(len(run.Accounts), "account"))
+	return fmt.Errorf("%w, because the covered backends lack %d of the newest run's %s: restore them, or correct backup.mail.backends; "+
+		"murderctl backup mail run lets their backups expire", errSuspended, gone, admin.Count(len(run.Accounts), "account"))
 }
 
 // results summarizes a run by backend. An account without any backup keeps its backend's earlier age growing.

@@ -19,7 +19,7 @@ const (
 // schedule starts the runs that are due.
 func (s *Service) schedule(ctx context.Context) {
 	for woken := true; ctx.Err() == nil; {
-		if k := s.knowledge(); woken || k.blocked || time.Since(k.read) >= refreshEvery {
+		if k := s.knowledge(); woken || k.blocked != nil || time.Since(k.read) >= refreshEvery {
 			s.refresh(ctx)
 		}
 
@@ -57,7 +57,7 @@ func (s *Service) nextRun() time.Time {
 
 	cfg := s.cfg.Settings()
 	running := slices.ContainsFunc(s.tasks, func(t *Task) bool { return t.full && !t.Finished })
-	if running || s.known.blocked || cfg.Repository == "" || cfg.Repository != s.known.record.Repository {
+	if running || s.known.blocked != nil || cfg.Repository == "" || cfg.Repository != s.known.record.Repository {
 		return time.Time{}
 	}
 	return due(cfg, s.host.Now(), s.known.savedUpTo, later(s.tried, s.known.finished))

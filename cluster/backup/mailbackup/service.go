@@ -147,6 +147,14 @@ func (s *Service) Exclusive(ctx context.Context, f func(*mailrepo.Repository) er
 // Reading keeps sweeps from deleting anything until done is called.
 func (s *Service) Reading() (done func()) { return s.gate.read() }
 
+// listed returns backup.mail.backends as the map spells them.
+func (s *Service) listed(cfg config.MailBackup) (list []string) {
+	for _, name := range cfg.Backends {
+		list = append(list, s.backendName(name))
+	}
+	return list
+}
+
 // covers reports whether a backend is a repository's job. A pair counts as one backend, whichever server is active.
 func covers(v *fsm.View, all []admin.MailBackup, b admin.MailBackup, server mbox.Server) bool {
 	if len(b.Backends) > 0 {

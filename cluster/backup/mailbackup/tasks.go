@@ -123,6 +123,14 @@ func (s *Service) task(_ context.Context, id string) (Task, error) {
 func (s *Service) startRun(_ context.Context, req Request) (Task, error) {
 	full := req == Request{}
 	return s.start(full, func(ctx context.Context, update func(func(*Task))) error {
+		// A limited run would also drop the other accounts, and so end the suspension.
+		if !full {
+			s.refresh(ctx)
+			if err := s.knowledge().blocked; errors.Is(err, errSuspended) {
+				return err
+			}
+		}
+
 		save := func(ctx context.Context, repo *mailrepo.Repository) error { return s.save(ctx, repo, req, update) }
 		kind := saving
 		if req.Name != "" {
@@ -149,7 +157,7 @@ func (s *Service) startRun(_ context.Context, req Request) (Task, error) {
 
 func (s *Service) save(ctx context.Context, repo *mailrepo.Repository, req Request, update func(func(*Task))) error {
 	cfg, all := s.cfg.Settings(), s.records()
-	own := admin.MailBackup{Backends: cfg.Backends}
+	own := admin.MailBackup{Backends: s.listed(cfg)}
 	progress := func(p mailsave.Progress) {
 		update(func(t *Task) {
 			t.Step, t.Accounts, t.Done, t.Listed, t.Fetched, t.Bytes = "saving", p.Accounts, p.Done, p.Listed, p.Fetched, p.Bytes
