@@ -278,8 +278,8 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "the repository of {{ $labels.backup_node }} has corrupt or absent objects"
-          runbook: "murderctl backup mail verify --all"
-          description: "The command lists the affected accounts and objects. Check the disk or the bucket's lifecycle rules, and put those objects back if you have older versions of them. Then run murderctl backup mail run, which stores the mail again if the backend still has it, and ends the alert."
+          runbook: "murderctl backup mail verify"
+          description: "The command lists the affected accounts and objects; --all includes the older runs. Check the disk or the bucket's lifecycle rules, and put those objects back if you have older versions of them. Then run murderctl backup mail run, which stores the mail again if the backend still has it, and ends the alert."
   - name: murder-mail
     rules:
       - alert: MurderBackendDown
