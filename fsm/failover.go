@@ -43,7 +43,7 @@ func (m *Machine) failOver(c FailOver) Result {
 	byReturn := m.clusterVersion >= Version7 && fenceOf(m.backends.rows.Get(c.From)) == Returned
 	for _, name := range c.Names {
 		it, ok := m.mail.get(name)
-		if !ok || it.location.Server() != c.From || back && !it.missing {
+		if !ok || it.location.Server() != c.From || back && !it.missing || m.restoring(name) {
 			continue
 		}
 		cur := it.entry()

@@ -24,6 +24,9 @@ func (m *Machine) write(w MailboxWrite) mbox.Verdict {
 		cur = it.entry()
 		w.Name = cur.Name
 	}
+	if (w.Kind == mbox.Reserve || w.Kind == mbox.Activate) && m.restoring(w.Name) {
+		return mbox.Verdict{} // OK, as for any copy: see guardCopies
+	}
 	v, decided := m.guardCopies(w, cur)
 	if decided {
 		return v
@@ -310,6 +313,9 @@ func (m *Machine) put(cur, next mbox.Entry) {
 // remove makes a name absent and leaves a tombstone, so that the record can be restored. A name that
 // was only being created does not displace the tombstone of a mailbox.
 func (m *Machine) remove(cur mbox.Entry, w MailboxWrite) {
+	if cur.Missing {
+		m.settings.delete(RestoringKey(cur.Name))
+	}
 	cur.Missing = false // tombstones do not store it
 	m.mail.delete(cur.Name)
 	m.changes = append(m.changes, mbox.Change{Entry: mbox.Entry{Name: cur.Name, Index: m.index}, Old: cur.Location})

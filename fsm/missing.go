@@ -31,6 +31,8 @@ func (m *Machine) mark(c MarkMailbox) mbox.Verdict {
 		return mbox.Verdict{Outcome: mbox.Changed, Holder: cur.Location}
 	case cur.State != mbox.Active:
 		return mbox.Verdict{Outcome: mbox.NotActive, Holder: cur.Location}
+	case !next.Missing && m.restoring(c.Name):
+		return mbox.Verdict{Outcome: mbox.Changed, Holder: cur.Location}
 	case next != cur:
 		m.put(cur, next)
 		m.event(kind, MailboxWrite(c), cur.Location, cur.Location)

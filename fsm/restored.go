@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -14,7 +16,42 @@ const (
 	SettingRestoreCounters = "restore-counters"
 	// SettingRepaired and a server's name is the key of the Unix time at which its last repair began.
 	SettingRepaired = "repaired/"
+
+	settingFloor     = "uid-floor"
+	settingRestoring = "restoring/"
 )
+
+// UIDFloor returns cyrussync.Floor.Stored. It is one for all backends, because users move.
+func (v *View) UIDFloor() uint32 {
+	stored, _ := strconv.ParseUint(v.Setting(settingFloor), 10, 32) // 0 before the first restore
+	return uint32(stored)
+}
+
+// RaiseUIDFloor returns a command that never lowers UIDFloor.
+func (v *View) RaiseUIDFloor(to uint32) SetSetting {
+	return v.ReplaceSetting(settingFloor, fmt.Sprint(max(to, v.UIDFloor())))
+}
+
+// RestoringKey is the setting that marks a missing inbox or shared mailbox as incomplete, while a mail backup is written to its
+// backend. Until it is removed, no report of that backend and no failover makes the account available.
+func RestoringKey(root mbox.Name) string {
+	return fmt.Sprintf("%s%x", settingRestoring, sha256.Sum256([]byte(root))) // a name can be longer than a key
+}
+
+// Restoring reports whether an account has the mark of RestoringKey.
+func (v *View) Restoring(root mbox.Name) bool {
+	e, _ := v.Get(root)
+	return e.Missing && v.Setting(RestoringKey(root)) != ""
+}
+
+func (m *Machine) restoring(name mbox.Name) bool {
+	root, exists := m.mail.get(MoveRoot(name))
+	if !exists || !root.missing {
+		return false
+	}
+	_, marked := m.settings.get(RestoringKey(root.name))
+	return marked
+}
 
 // RestoreCounter returns a value that a backend has stored, so that a lower one there means a restore. It is 0 if there is none.
 func (v *View) RestoreCounter(server mbox.Server) int64 {

@@ -42,7 +42,11 @@ func (m accountMap) Names(root mbox.Name) (list []mbox.Name) {
 }
 
 func (m accountMap) Place(name mbox.Name) (root mbox.Name, at mbox.Server) {
-	e, _ := m.s.host.State().Get(name)
+	v := m.s.host.State()
+	if v.Restoring(fsm.MoveRoot(name)) { // a part of an account must not become its newest backup
+		return fsm.MoveRoot(name), ""
+	}
+	e, _ := v.Get(name)
 	return fsm.MoveRoot(name), e.Location.Server()
 }
 

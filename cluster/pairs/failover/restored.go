@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 
 	"golang.org/x/sync/errgroup"
 
@@ -18,17 +17,11 @@ import (
 	"murder/internal/mbox"
 )
 
-// settingFloor holds cyrussync.Floor.Stored. It is one for all backends, because users move.
-const settingFloor = "uid-floor"
-
-func storedFloor(v *fsm.View) *cyrussync.Floor {
-	stored, _ := strconv.ParseUint(v.Setting(settingFloor), 10, 32) // 0 before the first restore
-	return &cyrussync.Floor{Stored: uint32(stored)}
-}
+func storedFloor(v *fsm.View) *cyrussync.Floor { return &cyrussync.Floor{Stored: v.UIDFloor()} }
 
 func (s *Service) storeFloor(ctx context.Context, floor *cyrussync.Floor) error {
 	v := s.host.State()
-	return s.host.Propose(ctx, v.ReplaceSetting(settingFloor, fmt.Sprint(max(floor.Next(), storedFloor(v).Stored))))
+	return s.host.Propose(ctx, v.RaiseUIDFloor(floor.Next()))
 }
 
 // RepairRestored does on a restored backend what a failover does on a replica that has reached the log index since. No user may
