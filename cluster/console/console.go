@@ -98,6 +98,8 @@ func New(cfg Config) *Console {
 	private.HandleFunc("POST /undelete", c.helping(c.onBackends(c.undelete)))
 	private.HandleFunc("GET /unexpunge", c.helping(c.onBackends(c.unexpungePlan)))
 	private.HandleFunc("POST /unexpunge", c.helping(c.onBackends(c.unexpunge)))
+	private.HandleFunc("GET /restore", c.helping(c.onBackends(c.restorePlan)))
+	private.HandleFunc("POST /restore", c.helping(c.onBackends(c.restore)))
 	private.HandleFunc("POST /quota", c.helping(c.onBackends(c.setQuota)))
 	private.HandleFunc("POST /trace/locate", c.acting(c.onBackends(c.locate)))
 	private.HandleFunc("POST /logout", c.logout)

@@ -13,8 +13,8 @@ import (
 
 func TestRolesAreOfferedWhatTheyMayDo(t *testing.T) {
 	t.Parallel()
-	all := []string{"/lock", "/unlock", "/undelete", "/unexpunge", "/quota", "/trace/locate", "/sessions/end", "/node"}
-	locks, helpDesk := all[:2], all[:5]
+	all := []string{"/lock", "/unlock", "/undelete", "/unexpunge", "/restore", "/quota", "/trace/locate", "/sessions/end", "/node"}
+	locks, helpDesk := all[:2], all[:6]
 
 	for name, c := range map[string]struct {
 		user              string
@@ -28,7 +28,7 @@ func TestRolesAreOfferedWhatTheyMayDo(t *testing.T) {
 		"administrator by default":      {user: "root"},
 		"administrator without actions": {user: "root", members: []string{"jane"}, want: helpDesk},
 		"administrator":                 {user: "root", actions: true, want: all},
-		"administrator on a frontend":   {user: "root", actions: true, frontend: true, want: slices.Concat(locks, all[6:])},
+		"administrator on a frontend":   {user: "root", actions: true, frontend: true, want: slices.Concat(locks, all[7:])},
 	} {
 		s := newSite(t, c.actions)
 		s.helpDesk, s.frontend = c.members, c.frontend

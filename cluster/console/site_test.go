@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backup/mailrestore"
 	"murder/cluster/mailboxes/provision"
 	"murder/cluster/mailboxes/undelete"
 	"murder/cluster/moves/move"
@@ -132,7 +133,8 @@ func newSite(t *testing.T, actions bool) *site {
 		method, path, _ := strings.Cut(pattern, " ")
 		routes = append(routes, admin.Endpoint[admin.None, admin.None]{Method: method, Path: path, Access: admin.AccessAdmin, Summary: "test"}.HandleRequest(change))
 	}
-	for _, path := range []string{admin.LockUser.Path, admin.UnlockUser.Path, undelete.Undelete.Path, provision.Unexpunge.Path, provision.SetQuota.Path, "/v1/trace/locate"} {
+	for _, path := range []string{admin.LockUser.Path, admin.UnlockUser.Path, undelete.Undelete.Path, provision.Unexpunge.Path, provision.SetQuota.Path,
+		mailrestore.Restore.Path, "/v1/trace/locate"} {
 		routes = append(routes, admin.Endpoint[admin.None, admin.None]{Method: "POST", Path: path, Access: admin.AccessHelpDesk, Summary: "test"}.HandleRequest(change))
 	}
 	mechanisms := auth.NewMechanisms(auth.Config{Source: s.users, Pause: -1, Separator: "*", Failures: limit.NewFailures(5, time.Hour, 16)})

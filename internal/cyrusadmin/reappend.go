@@ -65,11 +65,16 @@ func (c *Client) CanReappend() bool { return c.HasSieveFolders() }
 // Neither APPEND nor SYNCRESTORE has such a condition.
 func (c *Client) Reappend(ctx context.Context, f Folder, records []Record, modSeq uint64, now time.Time) error {
 	c.NoteChange(ctx, "", f.Name)
+	return c.appendIfUnchanged(ctx, f, Undeleted(records), modSeq, now)
+}
+
+// Undeleted returns records that are neither expunged nor flagged for that.
+func Undeleted(records []Record) []Record {
 	records = slices.Clone(records)
 	for i, r := range records {
 		records[i].Flags = slices.DeleteFunc(slices.Clone(r.Flags), func(flag string) bool { return flag == flagExpunged || flag == `\Deleted` })
 	}
-	return c.appendIfUnchanged(ctx, f, records, modSeq, now)
+	return records
 }
 
 // Renumber expunges messages and appends them again, from staged files, in one step. Otherwise it is like Reappend.

@@ -75,7 +75,8 @@ func (p *Pair) sendFolder(ctx context.Context, f, old cyrusadmin.Folder) (finish
 
 	var unsent unsentModSeqs
 	if p.Pace != nil {
-		if unsent, err = readUnsent(list, old.ModSeq); err != nil {
+		records := func(each func(cyrusadmin.Record) error) error { return eachRecord(list, each) }
+		if unsent, err = readUnsent(records, old.ModSeq); err != nil {
 			return nil, at(p.Source, err)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 
 	"murder/internal/bulk"
 	"murder/internal/cyrusadmin"
-	"murder/internal/spool"
 )
 
 const (
@@ -27,10 +26,14 @@ type pacing struct {
 
 // applyPaced writes a batch to the target, and waits for its replica if that completes a part.
 func (p *Pair) applyPaced(ctx context.Context, state cyrusadmin.Folder, records []cyrusadmin.Record, cost int64) error {
-	if err := p.written(p.Target.Apply(ctx, state, records)); err != nil || p.Pace == nil {
+	if err := p.written(p.Target.Apply(ctx, state, records)); err != nil {
 		return err
 	}
-	if p.part.cost += folderCost + cost; p.part.cost < p.part.sizer.Limit() {
+	return p.pace(ctx, cost)
+}
+
+func (p *Pair) pace(ctx context.Context, cost int64) error {
+	if p.part.cost += folderCost + cost; p.Pace == nil || p.part.cost < p.part.sizer.Limit() {
 		return nil
 	}
 
@@ -63,10 +66,13 @@ type modSeqRange struct {
 	lowest, highest uint64
 }
 
+// Records calls a function for each message of a folder, in the order of their UIDs.
+type Records func(each func(cyrusadmin.Record) error) error
+
 // readUnsent reads the source's list of a folder whose copy has all changes up to since.
-func readUnsent(list *spool.Buffer, since uint64) (blocks unsentModSeqs, err error) {
+func readUnsent(list Records, since uint64) (blocks unsentModSeqs, err error) {
 	count := 0
-	err = eachRecord(list, func(r cyrusadmin.Record) error {
+	err = list(func(r cyrusadmin.Record) error {
 		if r.ModSeq <= since {
 			return nil
 		}

@@ -41,6 +41,7 @@ func startDeskSite(t *testing.T) *deskSite {
 	args, err := cyrus.ClusterArgs(o)
 	check(t, err)
 	for _, setting := range []string{
+		"c1/backup.mail.repository=" + t.TempDir(), "c1/backup.mail.key_file=" + staff + ".key",
 		"namespace.virtdomains=true", "namespace.defaultdomain=rig.test", "console.actions=true",
 		"c1/users.file=" + staff, `c1/console.helpdesk=["group:support"]`, `c1/console.readers=["viewer"]`, `f1/console.helpdesk=["u6"]`,
 		`f2/users.admins=["U3"]`, `f2/users.proxies=["u4"]`, `f2/lmtp.admins=["u5"]`,
@@ -138,7 +139,7 @@ func formFor(action, name string) string {
 	return form + "<button>Send</button></form>"
 }
 
-var deskActions = []string{"/lock", "/unlock", "/undelete", "/unexpunge", "/quota"}
+var deskActions = []string{"/lock", "/unlock", "/undelete", "/unexpunge", "/restore", "/quota"}
 
 func TestHelpDeskInChromium(t *testing.T) {
 	t.Parallel()
@@ -149,6 +150,7 @@ func TestHelpDeskInChromium(t *testing.T) {
 	s.lockAndUnlock()
 	s.restoreUser()
 	s.restoreMessages()
+	s.restoreFromBackup()
 	s.changeQuotas()
 	s.refuseOtherOrigins()
 	s.refuseReader()
@@ -207,6 +209,22 @@ func (s *deskSite) restoreMessages() {
 	s.inspectCurrent("unexpunge")
 	s.submit("/unexpunge")
 	s.wantText("Restored 2 messages of u1.")
+	wantParts(s.t, s.onBackend("u1", "STATUS INBOX (MESSAGES)"), "MESSAGES 2")
+}
+
+func (s *deskSite) restoreFromBackup() {
+	for _, command := range []string{"init", "run"} {
+		_, err := s.Murderctl(s.t.Context(), "c1", "backup", "mail", command)
+		check(s.t, err)
+	}
+	s.onBackend("u1", "SELECT INBOX", `STORE 1 +FLAGS (\Deleted)`, "EXPUNGE")
+
+	s.open(s.base + "/user?name=u1")
+	s.submit("/restore")
+	s.wantText("Restore 1 message of u1?")
+	s.inspectCurrent("restore")
+	s.submit("/restore")
+	s.wantText("Restored 1 message of u1.")
 	wantParts(s.t, s.onBackend("u1", "STATUS INBOX (MESSAGES)"), "MESSAGES 2")
 }
 
@@ -293,6 +311,7 @@ func (s *deskSite) refusePrivilegedAccounts() {
 	for _, action := range []string{"/lock", "/undelete", "/unexpunge", "/quota"} {
 		refused(action, "u3 is an administrator", spellings...)
 	}
+	refused("/restore", "u3 is an administrator", "u3", "user.u3.Old")
 	refused("/lock", "u3 is an administrator", "u3+x@rig.test")
 	refused("/lock", "is a service account", "cyrus", "murder", "u4", "u5") // cyrus is move.authname here
 	refused("/lock", "is a member of the help desk", "desk", "u6")

@@ -49,7 +49,7 @@ var doors = map[string]int{
 	"cluster/service/jobs":        25,
 	"cluster/members/jointoken":   14,
 	"cluster/consensus/lead":      32,
-	"cluster/consensus/lineage":   31,
+	"cluster/consensus/lineage":   33,
 	"cluster/consensus/logfile":   11,
 	"cluster/members/membership":  40,
 	"cluster/migration":           23,
@@ -76,12 +76,13 @@ var doors = map[string]int{
 	"cluster/users/privileged":    4,
 	"cluster/users/userlock":      6,
 	"cluster/mailboxes/undelete":  6,
-	"cluster/mailboxes/provision": 22,
+	"cluster/mailboxes/provision": 23,
 	"cluster/backends/mtawait":    7,
 	"cluster/pairs/syncrep":       27,
 	"cluster/users/userstatus":    10,
 
 	"cluster/backup/mailbackup":   21,
+	"cluster/backup/mailrestore":  9,
 	"cluster/mailboxes/nearquota": 3,
 	"cluster/pairs/supervisor":    29,
 	"cluster/pairs/pairstatus":    17,
@@ -91,7 +92,7 @@ var doors = map[string]int{
 	"cluster/pairs/replication":   39,
 
 	"cluster/pairs/failover/decide": 51,
-	"cluster/pairs/pairjob":         28,
+	"cluster/pairs/pairjob":         29,
 	"cluster/pairs/recovery":        8,
 }
 

@@ -14,7 +14,7 @@ var levels = map[string]int{
 	"operator": 6, "backends": 6,
 	"migration": 7, "users": 7, "pairs": 7,
 	"mailboxes": 8, "moves": 9,
-	"backup": 10, "console": 10,
+	"backup": 10, "console": 11,
 }
 
 // groupOf returns "" for a package outside the groups.

@@ -97,7 +97,7 @@ var rules = []struct {
 	{room: "murder/cluster/pairs/pairjob", forbid: []string{"murder/cluster/pairs/"},
 		why: "decide reads the jobs, and must not depend on what measures a pair"},
 	{room: "murder/cluster/console", forbid: []string{"murder/"}, allow: []string{"murder/cluster/admin", "murder/cluster/moves/move", "murder/cluster/pairs/failover", "murder/cluster/pairs/pairstatus", "murder/cluster/pairs/supervisor",
-		"murder/cluster/mailboxes/provision", "murder/cluster/mailboxes/undelete", "murder/internal/auth", "murder/internal/listen", "murder/internal/mbox"},
+		"murder/cluster/backup/mailrestore", "murder/cluster/mailboxes/provision", "murder/cluster/mailboxes/undelete", "murder/internal/auth", "murder/internal/listen", "murder/internal/mbox"},
 		why: "the console shows only what the admin API returns"},
 	{room: "murder", forbid: []string{"github.com/getkin/"}, except: []string{"murder/test"},
 		why: "the OpenAPI validator is for tests, and stays out of the programs"},

@@ -149,14 +149,14 @@ func (r *UnexpungeReport) plan(ctx context.Context, c *cyrusadmin.Client, q unex
 
 	r.Fingerprint = plan.Fingerprint()
 	r.describe(plan, plan.Totals())
-	if r.Obstacle, err = quotaObstacle(ctx, c, r.Folders); err != nil {
+	if r.Obstacle, err = QuotaObstacle(ctx, c, r.Folders); err != nil {
 		return nil, backendError(r.Server, "reading the quota", err)
 	}
 	return plan, nil
 }
 
-// quotaObstacle keeps a restore, to which Cyrus applies no quota, from stopping the user's new mail.
-func quotaObstacle(ctx context.Context, c *cyrusadmin.Client, folders []unexpunge.Total) (string, error) {
+// QuotaObstacle keeps a restore, to which Cyrus applies no quota, from stopping the user's new mail.
+func QuotaObstacle(ctx context.Context, c *cyrusadmin.Client, folders []unexpunge.Total) (string, error) {
 	after := make(map[mbox.Extern]cyrusadmin.Storage)
 	for _, f := range folders {
 		quota, err := c.Storage(ctx, f.Name)

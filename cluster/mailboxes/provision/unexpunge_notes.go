@@ -51,7 +51,8 @@ func (r *UnexpungeReport) describe(plan *unexpunge.Plan, folders []unexpunge.Tot
 		r.Notes = append(r.Notes, fmt.Sprintf("Only in a backup: %s that Cyrus has purged or cannot read.", admin.Count(plan.Purged, "message")))
 	}
 	if foundNothing := r.Messages == 0 && len(places)+len(plan.Flagged) == 0 && plan.Later == 0; foundNothing || plan.Purged > 0 {
-		r.Notes = append(r.Notes, "Cyrus keeps deleted mail only with expunge_mode: delayed, and until cyr_expire -X purges it.")
+		r.Notes = append(r.Notes, "Cyrus keeps deleted mail only with expunge_mode: delayed, and until cyr_expire -X purges it.",
+			"For purged mail, use a backup: "+admin.Suggest("backup mail restore", r.Name, "--expunged"))
 	}
 }
 

@@ -34,6 +34,13 @@ func SetFence(ctx context.Context, h *service.Host, backend, replica mbox.Server
 	})
 }
 
+// MarkLost takes a server from any unfenced state, or from failing over, to failed over. Its successor gets the mail from a backup.
+func MarkLost(ctx context.Context, h *service.Host, server, successor mbox.Server) error {
+	return Update(ctx, h, server, func(b *fsm.Backend) {
+		b.Fence, b.FencedAt, b.Successor, b.ReplicaOf = fsm.Fenced, max(h.Now().Unix(), b.FencedAt+1), successor, ""
+	})
+}
+
 // LiftFence takes a backend from failing over back to active. forget removes the failover's verdict on acknowledged mail.
 func LiftFence(ctx context.Context, h *service.Host, backend mbox.Server, forget func(context.Context, mbox.Server) error) error {
 	if err := forget(ctx, backend); err != nil {

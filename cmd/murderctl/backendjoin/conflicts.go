@@ -20,12 +20,13 @@ type store struct {
 	mailboxes  []mbox.Name
 	partitions map[string]string
 	configured bool // imapd.conf has this server's MUPDATE login
+	lost       bool // the operator knows that it is empty, and will restore its mail
 	inMap      enroll.Comparison
 }
 
 func (j *Join) refuseConflicts(ctx context.Context) (err error) {
 	s := store{mailboxes: j.mailboxes, partitions: j.conf.Partitions(), configured: j.conf.Option("mupdate_authname") == j.want.MUPDATE.Name,
-		inMap: enroll.Comparison{Known: len(j.mailboxes)}}
+		lost: j.o.MailLost, inMap: enroll.Comparison{Known: len(j.mailboxes)}}
 	var conflicts []string
 	switch {
 	case j.cluster != nil:
@@ -63,13 +64,15 @@ func storeConflicts(site enroll.Site, s store) (list []string) {
 	case site.Fenced && count > 0:
 		add("%s has failed over, and this host may have mail that exists nowhere else. Instead, run murderctl backend return %s --rejoin on a coordinator.",
 			name, admin.ShellWord(name))
-	case site.Fenced:
+	case site.Fenced, s.lost && count == 0:
 	case 2*s.inMap.Known < site.Mailboxes && site.Replica != "":
 		add("The map has %s on %s, and this host has %d of them. If its disks are only unmounted, mount them. "+
-			"If they are lost, first fail over to %s (docs/runbooks/failover.md#fail-over), and then use a token with --replica-of %[4]s.",
+			"If they are lost, first fail over to %s (docs/runbooks/failover.md#fail-over), and then use a token with --replica-of %[4]s. "+
+			"If the replica is lost too, add --mail-lost (docs/runbooks/restore-mail.md#restore-a-backend).",
 			admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known, site.Replica)
 	case 2*s.inMap.Known < site.Mailboxes:
-		add("The map has %s on %s, and this host has %d of them. Mount or restore its mail (docs/runbooks/restore-mail.md), or use a token for a new name.",
+		add("The map has %s on %s, and this host has %d of them. Mount its disks, or use a token for a new name. "+
+			"To restore its mail from a backup, add --mail-lost (docs/runbooks/restore-mail.md#restore-a-backend).",
 			admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known)
 	case s.configured && (site.Declared || site.Mailboxes > 0): // replication and moves leave copies
 	case site.Primary != "" && count > 0:

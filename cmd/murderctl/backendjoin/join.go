@@ -46,6 +46,7 @@ type Options struct {
 	SMTPHost             string
 	StartTimeout         time.Duration
 	Print                bool // the caller will use Export instead of Apply
+	MailLost             bool // the host may lack the mailboxes that the map has on it
 
 	Agent      *admin.Client
 	AwaitAgent func(context.Context) error // until it serves

@@ -33,6 +33,8 @@ func TestStoreConflicts(t *testing.T) {
 		"taken name":              {store: store{mailboxes: jane, inMap: taken}, want: "user.jane exists on be2"},
 		"removed, with old mail":  {store: store{mailboxes: jane, inMap: taken, configured: true}, want: "Rename these"},
 		"reinstalled, empty":      {site: enroll.Site{Mailboxes: 9}, want: "has 0 of them"},
+		"empty, for a restore":    {enroll.Site{Replica: "be2", Mailboxes: 9}, store{lost: true}, ""},
+		"not empty after all":     {enroll.Site{Mailboxes: 9}, store{lost: true, mailboxes: jane}, "has 0 of them"},
 		"lost database":           {enroll.Site{Mailboxes: 9}, store{configured: true}, "has 0 of them"},
 		"replica with own mail":   {enroll.Site{Primary: "be2", Declared: true}, store{mailboxes: jane}, "overwrites"},
 		"backend made a replica":  {enroll.Site{Primary: "be2"}, store{mailboxes: jane, configured: true}, "overwrites"},

@@ -78,6 +78,7 @@ func newBackendJoin(c *ctl) *cobra.Command {
 	check := flags.Bool("check", false, checkUsage)
 	tokenFile := flags.String("token-file", "", "read TOKEN from this `file`, or - for standard input, to keep it out of the process list")
 	flags.BoolVar(&o.Print, "print", false, "register the server, but print the files and commands, with their passwords, instead of applying them")
+	flags.BoolVar(&o.MailLost, "mail-lost", false, "join an empty host under the name of a backend with mailboxes, in order to restore them from a backup")
 	flags.StringVar(&o.SMTPHost, "smtp-host", "", "`host[:port]` of the MTA that sends Sieve's redirects and replies; default: a new replica uses its backend's, others their own sendmail")
 	flags.StringVar(&o.ImapdConf, "imapd-conf", "/etc/imapd.conf", "`path` of imapd.conf")
 	flags.StringVar(&o.CyrusConf, "cyrus-conf", "/etc/cyrus.conf", "`path` of cyrus.conf")

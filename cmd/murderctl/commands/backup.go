@@ -104,27 +104,31 @@ func newBackupRestore(c *ctl) *cobra.Command {
 			return fmt.Errorf("restoring: %w", err)
 		}
 		defer closeFile()
-		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, moved func()) error {
-			report, err := client.Restore(ctx, movingReader{io.NewSectionReader(from, 0, math.MaxInt64), moved}, false, 0)
-			if err != nil {
-				return err
-			}
-			plan := operator.RestoreChanges(report)
-			if err := c.confirm(cmd, *yes, &plan, report); err != nil {
-				return err
-			}
-			if report, err = client.Restore(ctx, movingReader{io.NewSectionReader(from, 0, math.MaxInt64), moved}, true, plan.AsOf); err != nil {
-				return err
-			}
-			t := output.Table{Head: []string{"ADDED", "CHANGED", "DELETED", "LEFT ALONE"}}
-			t.Row(report.Adds, report.Changes, report.Deletes, report.Skipped)
-			if n := report.Skipped; n > 0 && len(report.LeftAlone) > 0 {
-				t.Foot = "skipped because they are being changed, or the backup has them on a backend that is fenced, removed or a replica: " + admin.Examples(report.LeftAlone, n)
-			}
-			return c.show(cmd, report, t)
-		})
+		return c.restoreMap(cmd, from, *yes)
 	}
 	return cmd
+}
+
+func (c *ctl) restoreMap(cmd *cobra.Command, from io.ReaderAt, yes bool) error {
+	return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, moved func()) error {
+		report, err := client.Restore(ctx, movingReader{io.NewSectionReader(from, 0, math.MaxInt64), moved}, false, 0)
+		if err != nil {
+			return err
+		}
+		plan := operator.RestoreChanges(report)
+		if err := c.confirm(cmd, yes, &plan, report); err != nil {
+			return err
+		}
+		if report, err = client.Restore(ctx, movingReader{io.NewSectionReader(from, 0, math.MaxInt64), moved}, true, plan.AsOf); err != nil {
+			return err
+		}
+		t := output.Table{Head: []string{"ADDED", "CHANGED", "DELETED", "LEFT ALONE"}}
+		t.Row(report.Adds, report.Changes, report.Deletes, report.Skipped)
+		if n := report.Skipped; n > 0 && len(report.LeftAlone) > 0 {
+			t.Foot = "skipped because they are being changed, or the backup has them on a backend that is fenced, removed or a replica: " + admin.Examples(report.LeftAlone, n)
+		}
+		return c.show(cmd, report, t)
+	})
 }
 
 // openRereadable opens a backup that is sent twice: for the plan, and to apply it. A stream is read into memory, and checked on

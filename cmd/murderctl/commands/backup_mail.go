@@ -20,7 +20,7 @@ import (
 )
 
 func newBackupMail(c *ctl) *cobra.Command {
-	return group("mail", "Manage the backups of the mail", newMailInit(c), newMailRun(c), newMailList(c), newMailVerify(c))
+	return group("mail", "Manage the backups of the mail", newMailInit(c), newMailRun(c), newMailList(c), newMailVerify(c), newMailRestore(c))
 }
 
 // repositoryFlags name a repository that a command reads without a cluster.

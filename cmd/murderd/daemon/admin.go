@@ -21,6 +21,7 @@ import (
 	"murder/cluster/backends/enroll"
 	"murder/cluster/backends/grants"
 	"murder/cluster/backup/mailbackup"
+	"murder/cluster/backup/mailrestore"
 	"murder/cluster/mailboxes/reconcile"
 	"murder/cluster/members/removal"
 	"murder/cluster/moves/drain"
@@ -59,6 +60,7 @@ func (d *daemon) routes() []admin.Route {
 		move.Routes(&d.mover),
 		drain.Routes(&d.planner),
 		mailbackup.Routes(&d.mailBackup),
+		mailrestore.Routes(&d.restorer),
 		grants.Routes(&d.identities.grants),
 		enroll.Routes(&d.enroll),
 		failover.Routes(&d.failover),

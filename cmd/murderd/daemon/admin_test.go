@@ -35,7 +35,7 @@ func TestUnauthenticatedRoutes(t *testing.T) {
 		admin.AccessLocal: {"/v1/backends", "/v1/changes", "/v1/details/{name...}", "/v1/digest", "/v1/findings", "/v1/list",
 			"/v1/mailboxes", "/v1/mailboxes/{name...}", "/v1/status"},
 		// So must a route for the help desk, which has to call admin.MayChange.
-		admin.AccessHelpDesk: {"/v1/quota", "/v1/undelete", "/v1/unexpunge", "/v1/users/lock", "/v1/users/unlock"},
+		admin.AccessHelpDesk: {"/v1/mail-backups/restore", "/v1/quota", "/v1/undelete", "/v1/unexpunge", "/v1/users/lock", "/v1/users/unlock"},
 	}
 	routes := allRoutes()
 	admin.NewHandler(routes) // panics on an incomplete or duplicate route

@@ -12,6 +12,7 @@ import (
 	"murder/cluster/backends/checkup"
 	"murder/cluster/backends/mtawait"
 	"murder/cluster/backup/mailbackup"
+	"murder/cluster/backup/mailrestore"
 	"murder/cluster/mailboxes/provision"
 	"murder/cluster/mailboxes/reconcile"
 	"murder/cluster/moves/drain"
@@ -74,6 +75,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.mailBackup.Register(h, mailbackup.Config{Backends: registry, TempDir: d.cfg.Node.DataDir,
 		Settings: func() config.MailBackup { return d.current().Backup.Mail },
 		SaveMap:  func(ctx context.Context, w io.Writer) error { return d.node.Backup(ctx, w) }})
+	d.restorer.Register(h, mailrestore.Config{Backends: registry, Backups: &d.mailBackup, Barrier: d.relay.Barrier})
 }
 
 func (d *daemon) syncrepConfig(registry *backends.Registry) syncrep.Config {

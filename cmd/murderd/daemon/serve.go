@@ -28,6 +28,7 @@ import (
 	"murder/cluster/backends/enroll"
 	"murder/cluster/backup"
 	"murder/cluster/backup/mailbackup"
+	"murder/cluster/backup/mailrestore"
 	"murder/cluster/mailboxes/provision"
 	"murder/cluster/mailboxes/reconcile"
 	"murder/cluster/mailboxes/undelete"
@@ -147,6 +148,7 @@ type daemon struct {
 	operations operations
 	backups    *backup.Scheduler
 	mailBackup mailbackup.Service
+	restorer   mailrestore.Service
 	sessions   sessions.Service
 	provision  provision.Service
 	undeleter  undelete.Service

@@ -1,0 +1,227 @@
+package mailrestore
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/admin/names"
+	"murder/cluster/pairs/replication"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
+	"murder/fsm"
+	"murder/internal/cyrussync"
+	"murder/internal/mailrepo"
+	"murder/internal/mbox"
+)
+
+const (
+	maxListed = 200 // in each list of a Report
+	maxTasks  = 16  // on a node, which limits their memory
+)
+
+// task is one order on the backup node.
+type task struct {
+	*Service
+	order
+	stop func()
+	ns   mbox.Namespace
+	repo *mailrepo.Repository
+	// newest has the entries of the latest run, by ID and by name.
+	newest map[string]mailrepo.Entry
+	named  map[mbox.Name]mailrepo.Entry
+	// savedMap is the map of the latest run.
+	savedMap func() (*fsm.View, error)
+
+	floor   cyrussync.Floor
+	floorMu sync.Mutex
+	stored  uint32 // the floor that this task has stored
+
+	mu      sync.Mutex
+	report  Report
+	done    Progress
+	servers map[mbox.Server]bool // that have the restored mail
+}
+
+func (s *Service) serve(ctx context.Context, _ identity.Member, o order) (Report, error) {
+	if !o.Lost { // those are parts of another task
+		defer s.running.Add(-1)
+		if s.running.Add(1) > maxTasks {
+			return Report{}, outcome.Refuse("%s is already working on %d restores: try again later", s.host.ID, maxTasks)
+		}
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	t := &task{Service: s, order: o, stop: stop, ns: s.admin.Namespace(), servers: map[mbox.Server]bool{}}
+	s.tasks.Store(o.ID, t)
+	defer s.tasks.Delete(o.ID)
+	defer s.cfg.Backups.Reading()()
+
+	began, run := time.Now(), t.restoreName
+	if o.Backend != "" {
+		run = t.restoreBackend
+	}
+	if err := t.open(ctx); err != nil {
+		return Report{}, err
+	}
+	err := run(ctx)
+	if !o.Apply || len(t.servers) == 0 {
+		return t.report, err
+	}
+
+	if !o.Lost { // the restore of the backend waits once for all
+		err = cmp.Or(err, t.replicate(ctx, time.Minute+2*time.Since(began)))
+	}
+	if err != nil {
+		return Report{}, outcome.Refuse("the restore stopped after %s: %v. Repeat it to continue; nothing is restored twice",
+			admin.Count(t.done.Messages, "message"), err)
+	}
+	t.report.Progress, t.report.Applied = t.done, true
+	return t.report, nil
+}
+
+func (t *task) open(ctx context.Context) (err error) {
+	v, err := t.admin.Latest(ctx)
+	if err != nil {
+		return err
+	}
+	if t.repo, err = t.cfg.Backups.Repository(ctx); err != nil {
+		return err
+	}
+	run, err := t.repo.Latest(ctx, t.host.Now())
+	if err != nil {
+		return err
+	}
+
+	t.report = Report{Node: t.host.ID, Folders: []RestoredFolder{}}
+	t.newest, t.named = map[string]mailrepo.Entry{}, map[mbox.Name]mailrepo.Entry{}
+	for _, e := range run.Accounts {
+		if e.Index != "" {
+			t.newest[e.ID], t.named[e.Name] = e, e
+		}
+	}
+	t.savedMap = sync.OnceValues(func() (*fsm.View, error) { return t.readMap(ctx, run.Time) })
+
+	floor, err := t.repo.UIDFloor(ctx)
+	t.floor.Stored = max(floor, v.UIDFloor())
+	return err
+}
+
+func (t *task) readMap(ctx context.Context, run time.Time) (*fsm.View, error) {
+	file, err := t.repo.OpenMap(ctx, run)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+
+	m, err := fsm.ReadSnapshot(file)
+	if err != nil {
+		return nil, err
+	}
+	return m.View(), nil
+}
+
+// confirm fingerprints the plan, and reports whether to apply it. The parts must stay the same for a repetition.
+func (t *task) confirm(parts ...string) (apply bool, _ error) {
+	t.report.Fingerprint = fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendf(nil, "%q", parts)))
+	switch {
+	case !t.Apply:
+		return false, nil
+	case t.Fingerprint != t.report.Fingerprint:
+		return false, outcome.Refuse("the backup or the account has changed since the plan was made: review the new plan")
+	case t.report.Obstacle != "":
+		return false, outcome.Refuse("%s", t.report.Obstacle)
+	}
+	return true, nil
+}
+
+// storeFloor must precede the first use of raised UIDs. The repository has a copy for the next cluster, if this one is lost.
+func (t *task) storeFloor(ctx context.Context) error {
+	t.floorMu.Lock()
+	defer t.floorMu.Unlock()
+	next := t.floor.Next()
+	if next <= t.stored {
+		return nil
+	}
+
+	if err := t.host.Propose(ctx, t.host.State().RaiseUIDFloor(next)); err != nil {
+		return err
+	}
+	if err := t.repo.SetUIDFloor(ctx, t.host.State().UIDFloor()); err != nil {
+		return err
+	}
+	t.stored = next
+	return nil
+}
+
+// replicate returns when the restored mail is on the disks of its backends and their replicas.
+func (t *task) replicate(ctx context.Context, limit time.Duration) error {
+	for server := range t.servers {
+		replica := t.host.State().Pair(server).Replica()
+		if err := t.admin.Replicate(ctx, server); err != nil {
+			return err
+		}
+		if replica != "" {
+			if _, err := replication.Sync(ctx, t.host, &t.admin, server, replica, limit); err != nil {
+				return fmt.Errorf("the mail is on %s, but not on its replica: %w", server, err)
+			}
+		}
+		if err := t.cfg.Backends.Disks.Flush(ctx, server, replica); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// backend returns the backend that a typed name means.
+func (t *task) backend(v *fsm.View, typed string) (mbox.Server, error) {
+	server, known := names.Backend(v, t.admin.Named(), typed)
+	if !known {
+		return "", outcome.Refuse("there is no backend %.200q: see murderctl backend list", typed)
+	}
+	return server, nil
+}
+
+func checkInService(v *fsm.View, server mbox.Server) error {
+	if _, switching := v.SwitchoverOf(server); switching || v.Standby(server) {
+		return outcome.Refuse("%s is a replica, is fenced, or is in a switchover: see murderctl backend replica list", server)
+	}
+	return nil
+}
+
+func (p *Progress) add(more Progress) {
+	p.Accounts, p.Messages, p.Bytes = p.Accounts+more.Accounts, p.Messages+more.Messages, p.Bytes+more.Bytes
+}
+
+// count adds to what has been written, and returns the sum.
+func (t *task) count(more Progress) Progress {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.done.add(more)
+	return t.done
+}
+
+func (t *task) note(format string, args ...any) {
+	t.list(&t.report.Notes, fmt.Sprintf(format, args...))
+}
+
+func (t *task) fail(name mbox.Name, err error) {
+	t.list(&t.report.Failures, fmt.Sprintf("%s: %v", name, err))
+}
+
+func (t *task) list(lines *[]string, line string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	switch n := len(*lines); {
+	case n == maxListed:
+		*lines = append(*lines, "More are not listed.")
+	case n < maxListed && !slices.Contains(*lines, line):
+		*lines = append(*lines, fmt.Sprintf("%.2000s", line))
+	}
+}
