@@ -53,7 +53,7 @@ func TestManualRestoresAMessage(t *testing.T) {
 }
 
 func (s *backupSite) restoreFirstMessage(t *testing.T, n *cyrus.Node, user string) {
-	p := s.follow(t, restorePage, "Restore a message from a backup")
+	p := s.follow(t, copiesPage, "Restore a message from a copy")
 	s.ctl(t, strings.Fields(strings.ReplaceAll(p.take(t, 1), "jane", user))[1:]...)
 	s.awaitReplicated(t) // or the replication of the new folder could carry the message along
 	wantIn(t, runShell(t, n, strings.ReplaceAll(p.take(t, 5), "jane", user)), "1.:Subject: ", "uid 1 found")
@@ -84,7 +84,7 @@ func (s *backupSite) afterBackup(t *testing.T, n, other *cyrus.Node) {
 func (s *backupSite) recreateAnna(t *testing.T, missingAt, at *cyrus.Node) {
 	s.deliver(t, "anna", "deferred", 451)
 
-	p := s.follow(t, restorePage, "A mailbox is missing after a restore")
+	p := s.follow(t, copiesPage, "A mailbox is missing after a restore")
 	p.ctl(t, "user.anna", missingAt.Server)
 	s.ctl(t, strings.Fields(strings.ReplaceAll(p.take(t, 1), "be2", missingAt.Server))[1:]...)
 	s.ctl(t, append(strings.Fields(p.take(t, 1))[1:], "--backend", at.Server)...)
@@ -115,11 +115,11 @@ func TestManualRestoresALoneBackend(t *testing.T) {
 	s.afterBackup(t, s.lone, s.be1)
 	s.awaitCounter(t, s.lone)
 
-	p := s.follow(t, restorePage, "Replace a server's files")
+	p := s.follow(t, copiesPage, "Replace a server's files")
 	p.on(t, s.lone)
 	moved := p.on(t, s.lone)
 	p.on(t, s.lone)
-	p = s.follow(t, restorePage, "Restore a backend without a replica")
+	p = s.follow(t, copiesPage, "Restore a backend without a replica")
 	p.on(t, s.lone)
 	s.awaitDelivery(t, "jane", "new")
 	p.ctl(t, "missing")
@@ -169,11 +169,11 @@ func TestManualRestoresAPairFromASnapshot(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "CREATE user.pat") // for another person
 	s.afterBackup(t, s.be1, s.lone)
 
-	p := s.follow(t, restorePage, "Replace a server's files")
+	p := s.follow(t, copiesPage, "Replace a server's files")
 	p.on(t, s.be1, s.be2)
 	moved := p.on(t, s.be1, s.be2)
 	p.on(t, s.be2)
-	p = s.follow(t, restorePage, "Restore a pair")
+	p = s.follow(t, copiesPage, "Restore a pair")
 	p.on(t, s.be2)
 	p.ctl(t, "user.anna", "has older data than it had before")
 	p.ctl(t, "fail-over done", "user.anna")
@@ -185,7 +185,7 @@ func TestManualRestoresAPairFromASnapshot(t *testing.T) {
 	s.ctl(t, "backend", "forget", s.be1.Server, "user.pat", "--yes")
 	s.ctl(t, "mailbox", "create", "pat", "--same-user", "--backend", s.be2.Server)
 
-	p = s.follow(t, restorePage, "Make the empty server the replica")
+	p = s.follow(t, copiesPage, "Make the empty server the replica")
 	p.on(t, s.be1)
 	p.on(t, s.be1)
 	p.ctl(t)
