@@ -264,7 +264,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} has accounts without a backup for twice backup.mail.every"
           runbook: "murderctl doctor"
-          description: "The command shows the cause: a backup node that is down, a repository that is full or not mounted, an unreachable backend, or one that no backup node covers. Correct it, and run murderctl backup mail run. A first run can take days; murderctl status shows its progress."
+          description: "The command shows the cause: a backup node that is down, a repository that is full or not mounted, an unreachable backend, or one that no backup node covers. Correct it, and the node retries within four hours; murderctl backup mail run starts at once. A first run can take days; murderctl status shows its progress. If doctor says that scheduled runs are suspended, most accounts of the last run have left the map, as in a rebuilt cluster: restore them first, because a run lets their backups expire."
       - alert: MurderMailBackupIncomplete
         expr: max by (backend) (murder_mail_backup_incomplete_accounts) > 0
         for: 30m
