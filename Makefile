@@ -155,6 +155,7 @@ test-cyrus-short: missing-deps ## CI's tests against real Cyrus, Postfix and Exi
 
 # test/cyrus runs alone: Cyrus's own frontend fails on an overloaded machine.
 test-cyrus: missing-deps ## all tests against real Cyrus, MTAs, directories and clients; needs root, which installs what is missing
+	@{ command -v age && command -v zstd; } >/dev/null || apt-get install -y -qq --no-install-recommends age zstd
 	$(TEST_CYRUS) -timeout 40m ./test/cyrus/; status=$$?; \
 	$(TEST_CYRUS) -timeout 60m -p 2 -skip '^($(UNTAGGED)|TestPairSeeds|TestPairScripts)$$' $(filter-out ./test/cyrus/,$(CYRUS)) && exit $$status
 

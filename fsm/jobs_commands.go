@@ -83,7 +83,7 @@ const (
 	FinishItem
 	AbortItem
 	RetainItem // finishes the item, and schedules its clean-up
-	ReopenItem // replaces the report of a failed or waiting item that is not pinned, and gives it new attempts
+	ReopenItem // replaces the report of a failed or waiting item that is not pinned, and gives it new attempts; makes a clean-up due
 )
 
 // maxJobDelay bounds what is added to the clock, so that no sum overflows: about 35 years.
@@ -218,7 +218,8 @@ func (m *Machine) updateJobItem(c UpdateJobItem) Result {
 	case AssignItem:
 		applies = it.State == ItemWaiting || it.State == ItemRetained
 	case ReopenItem:
-		applies = (it.State == ItemFailed || it.lane() == laneWaiting) && j.State != JobDraft && j.State != JobRemoved
+		applies = (it.State == ItemFailed || it.lane() == laneWaiting) && j.State != JobDraft && j.State != JobRemoved ||
+			it.State == ItemRetained && m.clusterVersion >= Version8
 	}
 	switch {
 	case !ok:

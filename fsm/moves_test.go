@@ -59,3 +59,20 @@ func TestHoldOfAMove(t *testing.T) {
 	r.act(0, RetainItem, ItemReport{}, NotRefused)
 	expect("done", false, false, "")
 }
+
+func TestReopeningMakesACleanupDue(t *testing.T) {
+	r := newJobRig(t)
+	r.startJob(1, JobLimits{Parallel: 1, Attempts: 2}, "user.jane from:be1 to:be2")
+	r.act(0, AssignItem, ItemReport{}, NotRefused)
+	it := r.act(0, RetainItem, ItemReport{}, NotRefused)
+	r.act(0, AssignItem, ItemReport{}, RefusedFull)
+
+	reopen := UpdateJobItem{ID: it.ID, IfVersion: it.Version, Action: ReopenItem}
+	r.refused(reopen, RefusedChanged)
+	r.refused(SetClusterVersion{Version8}, NotRefused)
+	r.refused(reopen, NotRefused)
+	r.pass(1)
+	if it := r.act(0, AssignItem, ItemReport{}, NotRefused); it.State != ItemCleaning {
+		t.Errorf("the item is %v", it.State)
+	}
+}

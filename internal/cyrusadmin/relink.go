@@ -43,6 +43,21 @@ func (c *Client) RelinkScript(ctx context.Context, name mbox.Name) error {
 	return c.Apply(ctx, scripts.Folder, []Record{toggled, script})
 }
 
+// ReindexScripts rewrites the records of a #sieve mailbox unchanged, so that ManageSieve finds its scripts again. Purging a deleted
+// #sieve empties the index of whoever has that user name now (mailbox.c, mailbox_delete_sieve; sieve_db.c, sievedb_delmbox).
+func (c *Client) ReindexScripts(ctx context.Context, name mbox.Name) error {
+	var scripts []Record
+	f, err := c.EachRecord(ctx, name, func(r Record) {
+		if !r.Expunged() {
+			scripts = append(scripts, r)
+		}
+	})
+	if err != nil || len(scripts) == 0 {
+		return ignoreMissing(err)
+	}
+	return c.Apply(ctx, f, scripts)
+}
+
 const activeFlag = `\Flagged`
 
 // activeOrLast returns a record without a UID if there is no script.

@@ -46,7 +46,7 @@ func (d *disks) serve(_ context.Context, flush bool) (hostcall.DiskState, error)
 	var all errgroup.Group
 	for _, dir := range l.dirs {
 		if flush {
-			all.Go(func() error { return syncFileSystem(dir) })
+			all.Go(func() error { return SyncFileSystem(dir) })
 		}
 	}
 	state := l.state

@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func syncFileSystem(dir string) error {
+// SyncFileSystem flushes the file system that has a directory.
+func SyncFileSystem(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
 		return err

@@ -4,4 +4,5 @@ package syncwatch
 
 import "errors"
 
-func syncFileSystem(string) error { return errors.ErrUnsupported }
+// SyncFileSystem flushes the file system that has a directory.
+func SyncFileSystem(string) error { return errors.ErrUnsupported }

@@ -3,6 +3,8 @@
 package moves
 
 import (
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -24,24 +26,18 @@ func TestManualExportsAndErasesAUser(t *testing.T) {
 		s.as(t, s.be1, user, "DELETE INBOX.Old")
 	}
 
-	wantIn(t, s.follow(t, cyrusPage, "Export a user").on(t, s.be1), "jane</", "Sent</")
-	dump := runShell(t, s.be1, "grep -a ^Subject: jane.dump")
-	wantIn(t, dump, "erased-INBOX-mail", "erased-INBOX.Sent-mail")
-	if strings.Contains(dump, "kept") {
-		t.Errorf("the export has another user's mail: %s", dump)
+	dir := filepath.Join(t.TempDir(), "jane")
+	export := strings.Replace(s.follow(t, cyrusPage, "Export a user").take(t, 1), "/var/tmp/jane", dir, 1)
+	t.Log(string(must[[]byte](t)(s.Murderctl(t.Context(), s.at, strings.Fields(export)[1:]...))))
+	exported := string(must[[]byte](t)(exec.Command("grep", "-rah", "^Subject:", dir).Output()))
+	wantIn(t, exported, "erased-INBOX-mail", "erased-INBOX.Sent-mail")
+	if strings.Contains(exported, "kept") || strings.Contains(exported, "Old") {
+		t.Errorf("the export has another user's mail, or deleted mail: %s", exported)
 	}
 
 	p := s.follow(t, cyrusPage, "Erase a user")
-	p.ctl(t, s.be1.Server)
-	purge, check := p.take(t, 1), p.take(t, 1)
-	s.awaitReplicated(t)
-	wantIn(t, runShell(t, s.be1, check), "Sent", "Old")
-
-	for _, n := range []*cyrus.Node{s.be1, s.be2} {
-		if left := runShell(t, n, purge+check); strings.Contains(left, "Examining") {
-			t.Errorf("%s still has folders: %s", n.Name, left)
-		}
-	}
+	p.ctl(t, "nothing was done", s.be1.Server, s.be2.Server, "DELETED.user.jane.Old")
+	p.ctl(t)
 
 	s.awaitDelivery(t, "janet", "afterwards")
 	s.awaitReplicated(t)

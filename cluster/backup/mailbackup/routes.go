@@ -55,7 +55,7 @@ func handle[In, Out any](m service.Method[In, Out], f func(context.Context, In) 
 
 func (s *Service) calls() []service.Call {
 	return []service.Call{handle(callInit, s.initialize), handle(callRun, s.startRun), handle(callVerify, s.startVerify),
-		handle(callTask, s.task), handle(callList, s.list),
+		handle(callTask, s.task), handle(callList, s.list), handle(callFindUser, s.findUser), handle(callEraseUser, s.eraseUser),
 		handle(callSaved, func(_ context.Context, inbox mbox.Name) (admin.UserBackup, error) {
 			return s.knowledge().users[inbox], nil
 		})}
@@ -65,6 +65,7 @@ func (s *Service) calls() []service.Call {
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
 		Init.Handle(s.forwardInit),
+		Export.HandleDownload(s.export),
 		StartRun.Handle(s.forwardRun),
 		StartVerify.Handle(func(ctx context.Context, req Request) ([]Task, error) {
 			nodes, err := s.targets(ctx, "")

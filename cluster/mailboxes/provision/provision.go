@@ -1,4 +1,4 @@
-// Package provision creates, renames and deletes users and shared mailboxes, and sets their quotas. A coordinator sends
+// Package provision creates, renames, deletes and erases users and shared mailboxes, and sets their quotas. A coordinator sends
 // ordinary IMAP commands to the backend, which updates the map and its replica as for any client. It also restores
 // their deleted messages.
 //
@@ -40,6 +40,9 @@ type Config struct {
 	AppDatabases func(context.Context, mbox.UserID) ([]string, error)
 	// ForgetLogins drops this node's cached password checks of a user.
 	ForgetLogins func(mbox.UserID)
+	// RemoveOldFiles removes what moves have left of the user with an inbox's unique ID, and describes what stays permanently.
+	RemoveOldFiles func(ctx context.Context, uniqueID string) (remains []string, err error)
+	Backups        Backups
 }
 
 // Service changes mailboxes on their backends. Call Register before the node starts.

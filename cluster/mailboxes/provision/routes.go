@@ -22,6 +22,8 @@ var (
 		Timeout: changeTimeout, Event: "renamed", Summary: "Plan or apply the rename of a user or mailbox. On a coordinator."}
 	Delete = admin.Endpoint[DeleteRequest, ChangeReport]{Method: "POST", Path: "/v1/mailboxes/delete", Access: admin.AccessAdmin,
 		Timeout: changeTimeout, Event: "deleted", Summary: "Plan or apply the deletion of a user or mailbox. On a coordinator."}
+	Erase = admin.Endpoint[EraseRequest, EraseReport]{Method: "POST", Path: "/v1/mailboxes/erase", Access: admin.AccessAdmin,
+		Timeout: changeTimeout, Event: "erased", Summary: "Plan or apply the erasure of a user from all servers and mail backups. On a coordinator."}
 	GetQuota = admin.Endpoint[admin.None, QuotaReport]{Method: "GET", Path: "/v1/quota", Access: admin.AccessAdmin, Timeout: 2 * time.Minute,
 		Summary: "The storage quota and usage of a user or mailbox. On a coordinator.",
 		Query:   []admin.Param{{Name: "name", Summary: "the user or mailbox"}, {Name: "shared", Switch: true, Summary: "the name is a shared mailbox"}}}
@@ -39,6 +41,7 @@ func Routes(s *Service) []admin.Route {
 		AwaitCreated.Handle(s.awaitCreated),
 		Rename.Handle(backends.Replicated(&s.admin, s.rename)),
 		Delete.Handle(backends.Replicated(&s.admin, s.delete)),
+		Erase.Handle(backends.Replicated(&s.admin, s.erase)),
 		GetQuota.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (QuotaReport, error) {
 			return s.Quota(ctx, QuotaRequest{Name: r.URL.Query().Get("name"), Shared: r.URL.Query().Has("shared")})
 		}),
