@@ -13,6 +13,7 @@
 //   - no mail for an existing user bounces;
 //   - no user can read another's mail without a right to it;
 //   - no UID names two messages;
+//   - whatever a finished backup has seen can be restored until it expires, without a duplicate (on real Cyrus: see backups);
 //   - only a backend that has lost data is reported as restored, and the relay then passes none of its mail.
 //
 // The step await-replica also checks that the fault of one host stops neither mail nor its replication. The step

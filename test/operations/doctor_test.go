@@ -41,6 +41,9 @@ func (s *site) doctor() (problems []string) {
 		}
 	}
 	s.repairInboxes(open)
+	if slices.ContainsFunc(open, func(f admin.Finding) bool { return f.Kind == "mail-backup" }) {
+		s.backUp()
+	}
 	s.follow(append(list, s.adviceOnMoves()...))
 	return problems
 }

@@ -60,12 +60,48 @@ func withChanges(sc script, from uint64) script {
 	return script{sc.config, steps}
 }
 
+// firstBackupSeed is above fixedSeeds, which keep their scripts.
+const firstBackupSeed = 100
+
+// withBackups adds mail backups to every other seed, and restores after mail was deleted or lost.
+func withBackups(sc script, from uint64) script {
+	if from < firstBackupSeed || from%2 == 0 {
+		return sc
+	}
+
+	g := &generator{Rand: seed.From(from), script: script{config: maps.Clone(sc.config)}}
+	g.config["backups"] = "yes"
+	g.add("backup")
+	for _, st := range sc.steps {
+		user := g.pick(userNames[:3])
+		if len(st) > 1 && slices.Contains(userNames, st[1]) {
+			user = st[1]
+		}
+		deletes := slices.Contains([]string{"expunge", "delete-folder", "delete-user"}, st[0])
+
+		g.maybe(map[bool]int{true: 40, false: 8}[deletes], "backup")
+		g.add(st...)
+		switch {
+		case deletes && g.chance(60):
+			for i := range 2 + sc.config.replicas() {
+				g.maybe(85, "expire", "be"+strconv.Itoa(i+1))
+			}
+			g.maybe(80, "restore-mail", user)
+		case slices.Contains([]string{"create-user", "rename-user", "fail-over", "switch-over", "boot", "wait"}, st[0]):
+			g.maybe(40, "restore-mail", user)
+		default:
+			g.maybe(5, "restore-mail", user)
+		}
+	}
+	return g.script
+}
+
 // newGenerator draws a configuration.
 func newGenerator(from uint64) *generator {
 	g := &generator{Rand: seed.From(from), script: script{config: config{}}, servers: []string{"be1", "be2"},
 		replica: map[string]string{}, home: map[string]string{"ann": "be1", "bob": "be1", "cat": "be2"}}
 	for _, option := range slices.Sorted(maps.Keys(options)) {
-		if option == "hosts" || option == "sync" || option == "log" { // these depend on the seed's number, or on the steps
+		if option == "hosts" || option == "sync" || option == "log" || option == "backups" { // these depend on the seed's number, or on the steps
 			continue
 		}
 		if values := options[option]; g.chance(map[string]int{"replicas": 50, "replication": -15}[option] + 35) {

@@ -29,6 +29,7 @@ const (
 	stopped     = "one host stops mail or its replication"
 	misjudged   = "a backend that has lost no data counts as restored"
 	overwritten = "a restored backend writes to its newer replica"
+	unsaved     = "mail that a backup has seen cannot be restored"
 	unhealthy   = "doctor's advice does not lead to a clean state"
 )
 

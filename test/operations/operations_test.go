@@ -96,7 +96,7 @@ func TestSeeds(t *testing.T) {
 	}
 	eachSeed(t, fixedSeeds, 3, func(t *testing.T, from uint64) {
 		t.Logf("MURDER_SEED=%d does the same again", from)
-		play(t, bin, withChanges(generate(from), from))
+		play(t, bin, withBackups(withChanges(generate(from), from), from))
 	})
 }
 
@@ -108,9 +108,12 @@ func TestScripts(t *testing.T) {
 	if os.Getenv("MURDER_SCRIPT") == "" && !beforeRelease() {
 		files = chosenByCommit(files, 10)
 	}
+	if os.Getenv("MURDER_SCRIPT") == "" {
+		files = append(files, scriptFiles(t, "testdata/backups")...)
+	}
 
 	eachScript(t, files, func(t *testing.T, sc script, _ string) {
-		if o := play(t, bin, sc); o.failure == nil && checkModel != nil {
+		if o := play(t, bin, sc); o.failure == nil && checkModel != nil && sc.config.is("backups", "no") {
 			checkModel(t, sc, o)
 		}
 	})

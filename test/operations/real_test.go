@@ -34,6 +34,7 @@ type realPlatform struct {
 	cluster *harness.Cluster
 	rig     *cyrus.Rig
 	network *hosts.Network // nil with hosts=one
+	backups string         // the directory for mail backups, if there are any
 	http    bool           // the servers run httpd
 	// inMemory applies to servers with an agent. Otherwise each of their flushes writes all that the machine has cached.
 	inMemory bool
@@ -65,7 +66,7 @@ func (p *realPlatform) create(s *site) {
 	}
 
 	p.startCluster(s.config, &o)
-	s.cluster, s.realCyrus = p.cluster, true
+	s.cluster, s.realCyrus, s.backupDir = p.cluster, true, p.backups
 	o.Mupdate, o.Users = p.cluster.Addr("c1", "mupdate"), []string{}
 	if s.config.hasHosts() {
 		p.moveToHosts(&o)
@@ -90,6 +91,14 @@ func (p *realPlatform) startCluster(c config, o *cyrus.Options) {
 		settings = append(settings, p.secure(o)...)
 	} else {
 		args = append(args, configuredLogins(o)...)
+	}
+
+	if c.is("backups", "yes") {
+		p.backups, err = os.MkdirTemp("", "backups")
+		must(err)
+		must(os.Mkdir(filepath.Join(p.backups, repositoryDir), 0o700))
+		settings = append(settings, "c1/backup.mail.repository="+filepath.Join(p.backups, repositoryDir),
+			"c1/backup.mail.key_file="+filepath.Join(p.backups, backupKey), "backup.mail.start="+time.Now().Add(12*time.Hour).Format("15:04"))
 	}
 
 	for _, setting := range settings {
@@ -252,6 +261,7 @@ func (p *realPlatform) close() {
 	if p.network != nil {
 		p.network.Close()
 	}
+	_ = os.RemoveAll(p.backups) // "" is no error
 	if p.net != nil {
 		_ = p.net.Release()
 	}

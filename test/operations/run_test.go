@@ -40,6 +40,7 @@ func runOn(p platform, sc script) outcome {
 			s.check()
 		}
 		s.finish()
+		s.restoreAll()
 		finalMap = s.usersFolders()
 	})
 	o.ran, o.finalMap = ran, finalMap
@@ -106,6 +107,8 @@ func (s *site) do(st step) {
 		s.inject(st)
 	} else if st[0] == "crash-at" {
 		s.crashAt(st[1])
+	} else if st[0] == "restore-mail" {
+		s.restoreMail(st[1])
 	} else if st[0] == "create-user" {
 		s.createUser(st[1], s.server(st[2]))
 	} else if n := s.server(st[1]); n != nil {
@@ -125,6 +128,8 @@ func (s *site) doGlobal(verb string) {
 		s.follow(append(s.advice, s.adviceOnMoves()...))
 	case "fill-history":
 		s.fillHistory()
+	case "backup":
+		s.backUp()
 	case "save-map":
 		s.saveMap()
 	case "restore-map":

@@ -27,6 +27,8 @@ var options = map[string][]string{
 	// The operator sets this mode on each new pair that uses the relay, and relaxes it when advised to.
 	"sync": {"off", "require", "prefer"},
 	"log":  {"info", "debug"}, // crash-at needs debug
+	// c1 backs the mail up. The simulation skips that.
+	"backups": {"no", "yes"},
 }
 
 // verbs are the kinds of steps, with the number of their arguments.
@@ -40,7 +42,7 @@ var verbs = map[string]int{
 	"move": 2, "move-slowly": 2, "undo": 1, "abort": 1, "drain": 1, "discard": 2, "check": 0, "doctor": 0, "advice": 0,
 	"fail-over": 1, "switch-over": 1, "return": 1, "return-discard": 1, "replica-set": 2, "replica-remove": 1, "remove-and-add": 1,
 	"save-map": 0, "restore-map": 0, "lock": 1, "unlock": 1, "undelete": 2, "wait": 0, "wait-cleanup": 0,
-	"pause": 0, "replica-release": 1, "end-replication": 1,
+	"pause": 0, "replica-release": 1, "end-replication": 1, "backup": 0, "restore-mail": 1,
 	// Faults, and their repair.
 	"kill": 1, "hang": 1, "boot": 1, "stop-replication": 1, "start-replication": 1, "snapshot": 1, "restore-disk": 1, "lose-disk": 1,
 	"restart-coordinator": 0, "crash-at": 1, "replace-spool": 1, "restore-at-once": 1,

@@ -44,6 +44,9 @@ type site struct {
 	watched        *watchedMove
 	crashAfter     int // see crashAt
 
+	backupDir string // "" without mail backups
+	backups   []*mailBackup
+
 	commandLimit time.Duration // for murderctl
 }
 
@@ -142,6 +145,9 @@ func (s *site) start() {
 		s.awaitProtected(s.servers[:s.config.replicas()]...)
 	}
 	s.populate()
+	if s.backupDir != "" {
+		s.mustOperate("backup", "mail", "init")
+	}
 	if s.config.is("layout", "upgraded") {
 		s.legacy = false
 		for _, n := range s.servers {

@@ -18,6 +18,7 @@ func TestSeedsCoverAllStepsAndOptions(t *testing.T) {
 		if again, err := parseScript(generator(from / 2).String()); err != nil || !reflect.DeepEqual(again, s) {
 			t.Fatalf("seed %d gives\n%s\nand then\n%s\n%v", from, s, again, err)
 		}
+		s = withBackups(s, from/2)
 		for _, st := range withChanges(s, from).steps {
 			delete(unused, st[0])
 		}
