@@ -81,6 +81,9 @@ func (s *Service) serve(ctx context.Context, _ identity.Member, o order) (Report
 		return Report{}, outcome.Refuse("the restore stopped after %s: %v. Repeat it to continue; nothing is restored twice",
 			admin.Count(t.done.Messages, "message"), err)
 	}
+	if t.done.Messages == 0 { // bytes count when they are uploaded, also for an account that then fails
+		t.done.Bytes = 0
+	}
 	t.report.Progress, t.report.Applied = t.done, true
 	return t.report, nil
 }
