@@ -277,6 +277,10 @@ func (e *erasure) plan(ctx context.Context) error {
 
 func (e *erasure) planOn(ctx context.Context, h *holder) error {
 	deleted, live, kept := e.sort(h)
+	if e.d.Standby(h.server) && !h.client.HasSieveFolders() {
+		e.report.Remains = append(e.report.Remains, fmt.Sprintf("on %s, whose Cyrus is older than 3.6: possibly the scripts, subscriptions, "+
+			"seen state, quota, databases and single folders under the user's names", h.server))
+	}
 	if len(kept) > 0 {
 		e.report.Remains = append(e.report.Remains, fmt.Sprintf("on %s, deleted folders that may be another person's: %s", h.server, some(folderNames(kept))))
 	}
