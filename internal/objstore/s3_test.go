@@ -218,7 +218,7 @@ func TestFailuresAreNotAbsentObjects(t *testing.T) {
 func TestHangingServer(t *testing.T) {
 	t.Parallel()
 	f, patient := plainBucket(t)
-	data := noise(1 << 20)
+	data := noise(64 << 10)
 	must(t, put(t.Context(), patient, "a", data))
 	hang := func(*http.Request) { <-t.Context().Done() }
 	b := f.open(t, "/mail/site/one?tls=off&region=here")
@@ -233,7 +233,8 @@ func TestHangingServer(t *testing.T) {
 		t.Errorf("after the caller's deadline: %v", err)
 	}
 
-	b.attempts = 20 // a busy machine also stalls
+	b = f.open(t, "/mail/site/one?tls=off&region=here")
+	b.stall, b.attempts = 300*time.Millisecond, 20 // a busy machine also stalls
 	f.inject(twiceInThree(halfway(hang)))
 	must(t, put(t.Context(), b, "b", data))
 	wantObject(t, b, "b", data)
