@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/admin/names"
 	"murder/cluster/consensus/lineage"
 	"murder/cluster/mailboxes/provision"
 	"murder/cluster/peer/outcome"
@@ -140,7 +139,7 @@ func (a *account) pace() func(context.Context) error {
 // locate finds the account that gets the mail, and its backend.
 func (a *account) locate() (err error) {
 	if a.Into != "" {
-		if a.into, err = names.Resolve(a.ns, a.Into, func(name mbox.Name) bool { return a.inMap(a.v, name) }); a.into == "" || !a.ns.IsMail(a.into) {
+		if a.into, err = a.resolveTyped(a.v, a.Into, func(name mbox.Name) bool { return a.inMap(a.v, name) }); a.into == "" || !a.ns.IsMail(a.into) {
 			return cmp.Or(err, outcome.Refuse("%.200q is neither a mail folder of an existing user, nor an existing shared mailbox", a.Into))
 		}
 		a.root = fsm.MoveRoot(a.into)

@@ -74,7 +74,7 @@ func (t *task) resolve(ctx context.Context) (scope mbox.Name, history []mailrepo
 	v, spellings := t.host.State(), []mbox.Name{mbox.Name(t.Name)}
 	if scope = spellings[0]; !t.Lost {
 		spellings = names.Spellings(t.ns, t.Name, true)
-		scope, err = names.Resolve(t.ns, t.Name, func(name mbox.Name) bool { return t.inMap(v, name) })
+		scope, err = t.resolveTyped(v, t.Name, func(name mbox.Name) bool { return t.inMap(v, name) })
 	}
 	if err != nil {
 		return "", nil, err
@@ -99,10 +99,22 @@ func (t *task) resolve(ctx context.Context) (scope mbox.Name, history []mailrepo
 		return scope, history, err
 	}
 
-	scope, err = names.Resolve(t.ns, t.Name, func(name mbox.Name) bool {
+	scope, err = t.resolveTyped(v, t.Name, func(name mbox.Name) bool {
 		return slices.ContainsFunc(history, func(e mailrepo.Entry) bool { return covers(e, name) })
 	})
 	return scope, history, err
+}
+
+// resolveTyped is names.Resolve for folders that need not exist. Their domain must not be read as a part of a folder's name:
+// user/jane/Old@example.org would then be the folder Old@example.org of another jane, in the default domain.
+func (t *task) resolveTyped(v *fsm.View, typed string, eligible func(mbox.Name) bool) (mbox.Name, error) {
+	return names.Resolve(t.ns, typed, func(name mbox.Name) bool {
+		domain, local := name.Split()
+		_, exists := v.Get(name)
+		ats := strings.Count(typed, "@")
+		misread := t.ns.Virtual && domain == "" && ats > 0 && strings.Count(string(local), "@") == ats
+		return (exists || !misread) && eligible(name)
+	})
 }
 
 // inMap reports whether the map has a mailbox's account.
