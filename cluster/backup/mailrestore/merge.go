@@ -133,6 +133,11 @@ func (a *account) place(saved, same cyrusadmin.Folder) *folder {
 // revive plans a folder that is gone. With a new UIDVALIDITY, clients drop what they have cached. The gap is for the seen state of
 // other readers, which Cyrus keeps by unique ID.
 func (a *account) revive(saved cyrusadmin.Folder, name mbox.Name, partition string) *folder {
+	if record, _ := a.v.Get(name); record.Location.Server() == a.server { // which register keeps
+		_, recorded := record.Location.Split()
+		partition = cmp.Or(recorded, partition)
+	}
+
 	goal := saved.Partial(saved.LastUID+cyrussync.UIDGap, saved.ModSeq)
 	goal.Name, goal.Partition, goal.ACL = name, partition, a.rights(name, saved)
 	for _, f := range a.live {
