@@ -25,7 +25,10 @@ const (
 
 // restoreBackend recreates the accounts that the map has on a lost backend.
 func (t *task) restoreBackend(ctx context.Context) error {
-	v := t.host.State()
+	v, err := t.admin.Begin(ctx, recreation)
+	if err != nil {
+		return err
+	}
 	from, err := t.backend(v, t.Backend)
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/admin/names"
+	"murder/cluster/backends"
 	"murder/cluster/pairs/pairjob"
 	"murder/cluster/peer/outcome"
 	"murder/fsm"
@@ -21,8 +22,14 @@ import (
 // maxFloor leaves UIDs for the mail after a restore. Some clients take them for signed numbers.
 const maxFloor = 1<<31 - 1<<26
 
+// recreation needs fsm.RestoringKey, which changes how the log is applied. A node of an older release would diverge.
+var recreation = backends.Operation{Name: "restores of whole accounts", Version: fsm.Version8}
+
 // planRecreate gives each folder of the backup its present name. Mail folders that only the map has are created empty.
 func (a *account) planRecreate(ctx context.Context) error {
+	if _, err := a.admin.Begin(ctx, recreation); err != nil {
+		return err
+	}
 	if a.floor.Stored > maxFloor {
 		return outcome.Refuse("earlier restores have used up the UIDs: create the account, and restore its mail with --into")
 	}
