@@ -3,6 +3,7 @@
 package backups
 
 import (
+	"path/filepath"
 	"testing"
 
 	"murder/test/cyrus"
@@ -22,6 +23,9 @@ func TestRestoreWithVirtualDomainsAndImmediateDeletion(t *testing.T) {
 	s.as(t, s.be1, jane, "SELECT INBOX", "MOVE 1 v1.2")
 	s.backUp(t)
 	s.as(t, s.be1, jane, "DELETE v1.2")
+
+	export := []string{"mailbox", "export", "user/jane.doe/v1.2@x.test", "--to", filepath.Join(t.TempDir(), "export")}
+	wantText(t, s.ctl(t, append(export, s.direct()...)...), "x.test!user.jane^doe.v1^2")
 
 	wantText(t, s.restore(t, "user/jane.doe/v1.2@x.test"), "restored 1 message ")
 	s.wantMessages(t, s.be1, jane, "v1.2", 1)

@@ -72,7 +72,7 @@ var doors = map[string]int{
 	"cluster/operator/status":     15,
 	"cluster/consensus/storage":   26,
 	"cluster/peer/transport":      47,
-	"cluster/admin/names":         11,
+	"cluster/admin/names":         12,
 	"cluster/users/privileged":    4,
 	"cluster/users/userlock":      6,
 	"cluster/mailboxes/undelete":  6,

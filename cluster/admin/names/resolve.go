@@ -23,6 +23,14 @@ func Resolve(ns mbox.Namespace, typed string, eligible func(mbox.Name) bool) (mb
 	}
 }
 
+// IgnoresDomain reports whether a spelling takes the typed domain for a part of a folder's name. In it, user/jane/Old@example.org
+// is the folder Old@example.org of another jane, in the default domain. Commands for folders that need not exist must check that.
+func IgnoresDomain(ns mbox.Namespace, typed string, name mbox.Name) bool {
+	domain, local := name.Split()
+	ats := strings.Count(typed, "@")
+	return ns.Virtual && domain == "" && ats > 0 && strings.Count(string(local), "@") == ats
+}
+
 // readings returns the eligible Spellings. A mailbox that is spelled exactly excludes similar ones, but not a user.
 func readings(ns mbox.Namespace, typed string, users bool, eligible func(mbox.Name) bool) []mbox.Name {
 	found := slices.DeleteFunc(Spellings(ns, typed, users), func(name mbox.Name) bool { return !eligible(name) })

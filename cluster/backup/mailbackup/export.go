@@ -117,9 +117,13 @@ func ExportSaved(ctx context.Context, repo *mailrepo.Repository, ns mbox.Namespa
 	}
 
 	early := slices.DeleteFunc(slices.Clone(all), func(e mailrepo.Entry) bool { return !req.At.IsZero() && e.Run.After(req.At) })
-	root, err := names.Resolve(ns, req.Name, func(name mbox.Name) bool {
+	saved := func(name mbox.Name) bool {
 		return !ns.IsDeleted(name) && slices.ContainsFunc(early, func(e mailrepo.Entry) bool { return has(e, name) })
-	})
+	}
+	root, err := names.Resolve(ns, req.Name, func(name mbox.Name) bool { return saved(name) && !names.IgnoresDomain(ns, req.Name, name) })
+	if root == "" && err == nil { // a folder's name can have an @
+		root, err = names.Resolve(ns, req.Name, saved)
+	}
 	if root == "" {
 		return cmp.Or(err, outcome.Refuse("this repository has no backup of %.200q from that time or before: see murderctl backup mail list", req.Name))
 	}

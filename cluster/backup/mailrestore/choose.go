@@ -105,15 +105,11 @@ func (t *task) resolve(ctx context.Context) (scope mbox.Name, history []mailrepo
 	return scope, history, err
 }
 
-// resolveTyped is names.Resolve for folders that need not exist. Their domain must not be read as a part of a folder's name:
-// user/jane/Old@example.org would then be the folder Old@example.org of another jane, in the default domain.
+// resolveTyped is names.Resolve for folders that need not exist.
 func (t *task) resolveTyped(v *fsm.View, typed string, eligible func(mbox.Name) bool) (mbox.Name, error) {
 	return names.Resolve(t.ns, typed, func(name mbox.Name) bool {
-		domain, local := name.Split()
 		_, exists := v.Get(name)
-		ats := strings.Count(typed, "@")
-		misread := t.ns.Virtual && domain == "" && ats > 0 && strings.Count(string(local), "@") == ats
-		return (exists || !misread) && eligible(name)
+		return (exists || !names.IgnoresDomain(t.ns, typed, name)) && eligible(name)
 	})
 }
 
