@@ -272,7 +272,7 @@ groups:
         annotations:
           summary: "the last backup could not read all mail on {{ $labels.backend }}"
           runbook: "murderctl backup mail run"
-          description: "The command tries again, and lists each account with the cause. Unreadable mail keeps its earlier backup. Start a backend that is down. If a folder or message is corrupt, repair it on the backend with cyrus reconstruct, and restore what is then missing with murderctl backup mail restore."
+          description: "The command tries again, and lists each account with the cause. Unreadable mail keeps its earlier backup. Start a backend that is down. Run murderctl backend reconcile, in case a folder was only deleted. If a folder or message is corrupt, repair it on the backend with cyrus reconstruct, and restore what is then missing with murderctl backup mail restore."
       - alert: MurderMailBackupCorrupt
         expr: max by (backup_node) (murder_mail_backup_faults) > 0
         labels: {severity: ticket}

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"murder/cluster/admin"
 	"murder/cluster/admin/names"
+	"murder/cluster/peer/outcome"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mailrepo"
@@ -55,8 +57,8 @@ func (a *account) planMerge(ctx context.Context) error {
 			a.folders = append(a.folders, f)
 		}
 	}
-	if !requested {
-		a.note("This backup has no folder %s.", a.scope)
+	if !requested && a.matches == nil {
+		return outcome.Refuse("this backup has no folder %s: check the name, or choose an earlier backup with --at", a.scope)
 	}
 
 	if err := a.scanAll(ctx); err != nil {
@@ -113,6 +115,10 @@ func (a *account) place(saved, same cyrusadmin.Folder) *folder {
 	case a.ns.IsDeleted(same.Name):
 		a.note("Skipped: %s, whose deleted copy Cyrus still has. Use %s", name, admin.Suggest("mailbox undelete", name))
 		return nil
+	case same.Name != "" && saved.IsMail() && len(a.newReaders(saved, same)) > 0:
+		a.note("Skipped: %s, because it has been shared with %s since. To restore its mail, name it or another folder with --into.",
+			same.Name, admin.Few(a.newReaders(saved, same)))
+		return nil
 	case same.Name != "" && saved.IsMail():
 		return &folder{goal: same}
 	case same.Name != "" && (same.UIDValidity == saved.UIDValidity || same.LastUID > saved.LastUID):
@@ -121,13 +127,30 @@ func (a *account) place(saved, same cyrusadmin.Folder) *folder {
 		saved.Name, saved.UIDValidity, saved.ACL, saved.Partition = same.Name, same.UIDValidity, same.ACL, same.Partition
 		saved.LastUID += cyrussync.UIDGap
 		return &folder{goal: saved, exact: true}
-	case taken && saved.IsMail() && namesake.IsMail() && len(namesake.ACL.Beyond(saved.ACL)) == 0:
+	case taken && saved.IsMail() && namesake.IsMail() && len(a.newReaders(saved, namesake)) == 0:
 		return &folder{goal: namesake}
 	case taken:
 		a.note("Skipped: %s, because another folder has its name. For mail, name a folder with --into.", name)
 		return nil
 	}
 	return a.revive(saved, name, partition)
+}
+
+// newReaders returns who, apart from the owner, can read a live folder and could not read the saved one. The owner may have deleted
+// private mail before sharing the folder.
+func (a *account) newReaders(saved, live cyrusadmin.Folder) []string {
+	owner, _ := a.ns.Owner(a.root)
+	return slices.DeleteFunc(readRights(live.ACL).Beyond(readRights(saved.ACL)), func(id string) bool { return id == string(owner) })
+}
+
+// readRights returns what an ACL grants or denies of the right to read.
+func readRights(acl mbox.ACL) (only mbox.ACL) {
+	for id, rights := range acl.Entries {
+		if strings.Contains(rights, "r") {
+			only += mbox.ACL(id + "\tr\t")
+		}
+	}
+	return only
 }
 
 // revive plans a folder that is gone. With a new UIDVALIDITY, clients drop what they have cached. The gap is for the seen state of
