@@ -44,7 +44,7 @@ func (c *Client) RelinkScript(ctx context.Context, name mbox.Name) error {
 }
 
 // ReindexScripts rewrites the records of a #sieve mailbox unchanged, so that ManageSieve finds its scripts again. Purging a deleted
-// #sieve empties the index of whoever has that user name now (mailbox.c, mailbox_delete_sieve; sieve_db.c, sievedb_delmbox).
+// #sieve empties the index of the user who has that name now (mailbox.c, mailbox_delete_sieve; sieve_db.c, sievedb_delmbox).
 func (c *Client) ReindexScripts(ctx context.Context, name mbox.Name) error {
 	var scripts []Record
 	f, err := c.EachRecord(ctx, name, func(r Record) {

@@ -22,7 +22,7 @@ type Key struct{ identity *age.X25519Identity }
 
 // CreateKey generates a key, and stores it in a new file.
 func CreateKey(path string) (*Key, error) {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // Debian's age cannot read post-quantum keys, which need 1.3
 	if err != nil {
 		return nil, err
 	}

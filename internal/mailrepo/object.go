@@ -172,7 +172,7 @@ func (o *objectReader) explain(err error) error {
 
 func (o *objectReader) Read(p []byte) (int, error) {
 	n, err := o.zstd.Read(p)
-	if err == io.EOF {
+	if err == io.EOF { //nolint:errorlint // a wrapped EOF is a broken connection
 		return n, err
 	}
 	return n, o.explain(err)
@@ -191,7 +191,7 @@ func (o *objectReader) members(each func(name string, data io.Reader) error) err
 	archive := tar.NewReader(o)
 	for {
 		header, err := archive.Next()
-		if err == io.EOF {
+		if err == io.EOF { //nolint:errorlint // a wrapped EOF is a broken connection
 			_, err = io.Copy(io.Discard, o) // tar stops before age has authenticated the end
 			return err
 		} else if err != nil {

@@ -82,7 +82,6 @@ func nextSecond() {
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(1100 * time.Millisecond)))
 }
 
-// Acceptance case 11.
 func TestEraseLeavesNoMail(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, siteOptions{Pair: true, Cyrus: cyrus.Options{HTTP: true}})

@@ -114,7 +114,6 @@ func recordSessions(t *testing.T, n *cyrus.Node) {
 	}
 }
 
-// Acceptance case 12.
 func TestExportNeedsOnlyTheKeyAndTheRepository(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, siteOptions{Cyrus: cyrus.Options{HTTP: true}})

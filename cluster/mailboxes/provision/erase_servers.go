@@ -29,7 +29,7 @@ type holder struct {
 	server  mbox.Server
 	client  *cyrusadmin.Client
 	err     error               // ends the work on it
-	folders []cyrusadmin.Folder // under the person's names, whoever owns them
+	folders []cyrusadmin.Folder // under the person's names, whichever user owns them
 
 	partition string // any that it has
 }
