@@ -46,12 +46,18 @@ type ForgetReport struct {
 	Fingerprint string `json:"fingerprint"`
 	Applied     bool   `json:"applied"`
 	Removed     int    `json:"removed"` // fewer than Mailboxes if some came back meanwhile
+
+	renames map[mbox.Name]mbox.Name // for the replica
 }
 
 // standbyFinder knows the copies on replicas and fenced backends.
 type standbyFinder interface {
 	// StandbyCopies returns which of a backend's mailboxes each has, and those that cannot be asked.
 	StandbyCopies(context.Context, mbox.Server, []mbox.Name) (has map[mbox.Server][]mbox.Name, unknown []mbox.Server)
+	// LostRenames returns the present names of those missing mailboxes that only the replica still has under the old ones.
+	LostRenames(context.Context, mbox.Server, []mbox.Name) map[mbox.Name]mbox.Name
+	// RepeatRenames applies them to the backend's replica.
+	RepeatRenames(context.Context, mbox.Server, map[mbox.Name]mbox.Name) error
 }
 
 // Forget is the endpoint of ForgetRoutes.
@@ -80,6 +86,10 @@ func (o *Operator) forget(ctx context.Context, standbys standbyFinder, req Forge
 	if req.Fingerprint != report.Fingerprint {
 		return ForgetReport{}, outcome.Refuse("the missing mailboxes of %s have changed since the plan was made: review the new plan", req.Server)
 	}
+	if err := standbys.RepeatRenames(ctx, mbox.Server(req.Server), report.renames); err != nil {
+		return ForgetReport{}, fmt.Errorf("no record was removed; repeat the command: %w", err)
+	}
+
 	by := mbox.Session{ID: mbox.RepairSession + o.id, Identity: strings.TrimSpace(repairIdentity + " " + req.By), Peer: o.id}
 	report.Removed, err = brake.Forget(ctx, directory{o.node}, records, by)
 	o.log.Warn("missing mailboxes forgotten by an operator", "backend", req.Server, "removed", report.Removed, "by", req.By, "err", err)
@@ -104,7 +114,9 @@ func planForget(ctx context.Context, v *fsm.View, standbys standbyFinder, req Fo
 	if len(records) < len(missing) {
 		remedies = append(remedies, "murderctl mailbox conflicts lists them, and murderctl mailbox resolve gives them to that backend")
 	}
-	copies, unknown := standbys.StandbyCopies(ctx, server, namesOf(records))
+	report.renames = standbys.LostRenames(ctx, server, namesOf(records))
+	lost := slices.DeleteFunc(namesOf(records), func(name mbox.Name) bool { return report.renames[name] != "" })
+	copies, unknown := standbys.StandbyCopies(ctx, server, lost)
 	copied := map[mbox.Name]bool{}
 	for _, holder := range slices.Sorted(maps.Keys(copies)) {
 		remedies = append(remedies, fmt.Sprintf("%s has %s; %s", holder, someNames(copies[holder]), useStandby(v, server, holder)))
@@ -118,7 +130,7 @@ func planForget(ctx context.Context, v *fsm.View, standbys standbyFinder, req Fo
 	}
 	digest := sha256.New()
 	for _, e := range records {
-		digest.Write(fmt.Appendf(nil, "%q %d\n", e.Name, e.Index))
+		digest.Write(fmt.Appendf(nil, "%q %d %q\n", e.Name, e.Index, report.renames[e.Name]))
 		if e.Name.IsInbox() {
 			report.Inboxes++
 		}
@@ -129,6 +141,12 @@ func planForget(ctx context.Context, v *fsm.View, standbys standbyFinder, req Fo
 	report.Mailboxes, report.Fingerprint = len(records), hex.EncodeToString(digest.Sum(nil))
 	report.Plan = fmt.Sprintf("the map forgets %s that %s lacks, including %s (%s). Their mail bounces from then on",
 		admin.Count(len(records), "mailbox"), req.Server, admin.Count(report.Inboxes, "inbox"), someNames(namesOf(records)))
+	if len(report.renames) > 0 {
+		first := slices.MinFunc(slices.Collect(maps.Keys(report.renames)), mbox.OrderDB.Compare)
+		report.Plan += fmt.Sprintf(". %s has renamed or deleted %d of them without telling the map (%s is now %s), and its replica will do the same. "+
+			"Other folders and the rights may be unchanged: afterwards, see docs/guides/mailboxes.md#if-a-change-stops-halfway",
+			req.Server, len(report.renames), first, report.renames[first])
+	}
 	if report.Claimed > 0 {
 		report.Plan += fmt.Sprintf(". %d more are kept because another backend has a copy: %s", report.Claimed, strings.Join(remedies, "; "))
 	}

@@ -72,3 +72,11 @@ type standbys struct {
 func (s standbys) StandbyCopies(context.Context, mbox.Server, []mbox.Name) (map[mbox.Server][]mbox.Name, []mbox.Server) {
 	return s.has, s.unknown
 }
+
+func (standbys) LostRenames(context.Context, mbox.Server, []mbox.Name) map[mbox.Name]mbox.Name {
+	return nil
+}
+
+func (standbys) RepeatRenames(context.Context, mbox.Server, map[mbox.Name]mbox.Name) error {
+	return nil
+}

@@ -93,7 +93,7 @@ var doors = map[string]int{
 
 	"cluster/pairs/failover/decide": 51,
 	"cluster/pairs/pairjob":         29,
-	"cluster/pairs/recovery":        8,
+	"cluster/pairs/recovery":        10,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is

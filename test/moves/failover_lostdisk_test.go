@@ -4,7 +4,10 @@ package moves
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"murder/internal/brake"
 	"murder/test/cyrus"
@@ -29,6 +32,44 @@ func TestForgetKeepsWhatAFencedBackendHas(t *testing.T) {
 	s.refused(t, "cannot ask "+s.be1.Server, "backend", "forget", s.be1.Server)
 	s.ctl(t, "backend", "forget", s.be1.Server, "--yes")
 	wantIn(t, s.ctl(t, "backend", "replica", "list", "-o", "json"), `"left_behind"`)
+}
+
+// Cyrus has crashed in a user's rename and in a deletion, before it told the map and the replica.
+func TestForgetCompletesInterruptedRenames(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim", "lee", "max")
+	for _, user := range []string{"kim", "lee", "max"} {
+		s.as(t, s.be1, "cyrus", "CREATE user."+user, "CREATE user."+user+".Sent")
+		s.put(t, s.be1, user, "INBOX", user)
+		s.put(t, s.be1, user, "INBOX.Sent", "sent")
+	}
+	s.replay(t)
+	s.put(t, s.be2, "max", "INBOX", "only on the replica")
+
+	deleted := fmt.Sprintf("DELETED.user.lee.%08X", time.Now().Unix())
+	for from, to := range map[string]string{"user.kim": "user.kit", "user.lee": deleted, "user.max": "user.mia"} {
+		s.as(t, s.be1, "cyrus", "SYNCAPPLY LOCAL_RENAME %(OLDMBOXNAME "+from+" NEWMBOXNAME "+to+" PARTITION default)")
+	}
+	s.refused(t, "exit status 1", "backend", "reconcile", s.be1.Server)
+
+	s.refused(t, s.be2.Server+" has user.max", "backend", "forget", s.be1.Server, "user.max", "--yes")
+	s.refused(t, "2 of them without telling the map (user.kim is now user.kit)", "backend", "forget", s.be1.Server)
+	s.ctl(t, "backend", "forget", s.be1.Server, "--yes")
+	listed := strings.Fields(s.as(t, s.be2, "cyrus", `LIST "" *`))
+	for name, want := range map[string]bool{"user.kim": false, "user.kit": true, "user.lee": false, deleted: true, "user.max": true} {
+		if got := slices.Contains(listed, name); got != want {
+			t.Errorf("the replica has %s: %v, want %v", name, got, want)
+		}
+	}
+
+	// The manual's way back to the old state.
+	s.as(t, s.be1, "cyrus", "RENAME user.kit user.kim")
+	s.ctl(t, "mailbox", "undelete", "lee", "--yes")
+	s.AwaitEqual(t)
+	for _, user := range []string{"kim", "lee"} {
+		s.wantMail(t, user, "INBOX", user)
+		s.wantMail(t, user, "INBOX.Sent", "sent")
+	}
 }
 
 // loseFolders fails over, gives kim's inbox a name, and lets the successor lose more of its folders than the brake allows.
