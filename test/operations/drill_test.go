@@ -125,7 +125,7 @@ func (d drill) returnNorth() {
 		tr.awaitProgress()
 		tr.finish()
 	}
-	d.book.run(switchBack)
+	d.book.await(switchBack, "No problems found", 1) // the leader's last tests of replication may have run under the writers' load
 }
 
 // checkMail reads every acknowledged message through a frontend.
