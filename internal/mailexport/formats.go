@@ -65,16 +65,14 @@ func (w *Writer) appendToMbox(f *folder, it Item) error {
 		status = "RO"
 	}
 
-	var read error
-	err := w.write(f.path, os.O_APPEND, func() {
+	return w.write(f.path, os.O_APPEND, func() error {
 		fmt.Fprintf(w.out, "From MAILER-DAEMON %s\nX-Mozilla-Status: %04x\nX-Mozilla-Status2: 00000000\nStatus: %s\nX-Status: %s\n",
 			it.Date.UTC().Format(time.ANSIC), mozilla, status, xStatus)
 		if list := strings.Join(keywords(it.Flags), " "); list != "" {
 			fmt.Fprintf(w.out, "X-Keywords: %s\nX-Mozilla-Keys: %s\n", list, strings.ToLower(list))
 		}
-		read = copyQuoted(w.out, w.in)
+		return copyQuoted(w.out, w.in)
 	})
-	return cmp.Or(err, read)
 }
 
 // trusted matches the fields that mbox readers take for their own. With them a sender could hide or flag messages.

@@ -106,7 +106,7 @@ func (w *Writer) begin(it Item) (err error) {
 		return fmt.Errorf("%s is not empty, and an export overwrites nothing: name a new directory", w.Dir)
 	}
 	w.Name, w.Backup, w.Total = it.Folder, it.Date, it.Total
-	return w.write(Marker, os.O_EXCL, func() { fmt.Fprint(w.out, markerText) })
+	return w.write(Marker, os.O_EXCL, func() error { _, err := w.out.WriteString(markerText); return err })
 }
 
 // end flushes the disk first, because the export may soon be the only copy.
@@ -120,27 +120,25 @@ func (w *Writer) end() error {
 	return w.root.Remove(Marker)
 }
 
-// write opens a file with an additional flag, and lets produce fill w.out. That keeps the first error.
-func (w *Writer) write(name string, flag int, produce func()) error {
+// write opens a file with an additional flag, and lets produce fill w.out.
+func (w *Writer) write(name string, flag int, produce func() error) error {
 	f, err := w.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|flag, 0o600)
 	if err != nil {
 		return err
 	}
 
 	w.out.Reset(f)
-	produce()
-	return cmp.Or(w.out.Flush(), f.Close())
+	return cmp.Or(produce(), w.out.Flush(), f.Close())
 }
 
 func (w *Writer) appendText(name, text string) error {
-	return w.write(name, os.O_APPEND, func() { fmt.Fprint(w.out, text) })
+	return w.write(name, os.O_APPEND, func() error { _, err := w.out.WriteString(text); return err })
 }
 
 // copyBody stores the rest of w.in as a new file.
 func (w *Writer) copyBody(name string, date time.Time) error {
-	var read error
-	if err := w.write(name, os.O_EXCL, func() { _, read = w.in.WriteTo(w.out) }); err != nil || read != nil {
-		return cmp.Or(err, read)
+	if err := w.write(name, os.O_EXCL, func() error { _, err := w.in.WriteTo(w.out); return err }); err != nil {
+		return err
 	}
 	return w.root.Chtimes(name, date, date)
 }
@@ -181,7 +179,7 @@ func (w *Writer) folder(it Item) (*folder, error) {
 			return fs.ErrExist
 		}
 		if w.taken[strings.ToLower(name)] = true; w.Mbox {
-			return w.write(name, os.O_EXCL, func() {})
+			return w.write(name, os.O_EXCL, func() error { return nil })
 		}
 		if err := w.root.Mkdir(name, 0o700); err != nil {
 			return err
