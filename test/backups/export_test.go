@@ -4,6 +4,7 @@ package backups
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -102,7 +103,19 @@ func unpack(t *testing.T, repository, keyFile string) map[string]string {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	return filesIn(t, dir)
+
+	files := filesIn(t, dir)
+	for name, text := range files {
+		if filepath.Base(name) != "account.json" {
+			continue
+		}
+		var account struct{ Scripts []struct{ Text []byte } } // in base64, because Cyrus before 3.6 takes any bytes for a script
+		noError(t, json.Unmarshal([]byte(text), &account))
+		for _, script := range account.Scripts {
+			files[name] += string(script.Text)
+		}
+	}
+	return files
 }
 
 // recordSessions makes a backend write the commands of its administrators' sessions into its directory (Cyrus: telemetry.c).
