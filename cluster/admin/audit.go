@@ -168,6 +168,13 @@ func Describe(ctx context.Context, subject string, details ...string) {
 	}
 }
 
+// OnlyPlans keeps a plan out of the audit log, for a response that does not show whether anything was applied.
+func OnlyPlans(ctx context.Context, only bool) {
+	if t := trailOf(ctx); t != nil {
+		t.unchanged = only
+	}
+}
+
 // withOperator applies the operator header to the caller of a request.
 func withOperator(r *http.Request) *http.Request {
 	name, err := url.QueryUnescape(r.Header.Get(operatorHeader))

@@ -198,9 +198,7 @@ func MigrationRoutes(m Migrator) []Route {
 	}
 	for do := range migrationSteps {
 		routes = append(routes, MigrationStep(do).Handle(func(ctx context.Context, req MigrationRequest) (MigrationAnswer, error) {
-			if t := trailOf(ctx); t != nil {
-				t.unchanged = !req.Apply // the plan of a step that was taken earlier also says "applied"
-			}
+			OnlyPlans(ctx, !req.Apply) // the plan of a step that was taken earlier also says "applied"
 			return m.Migrate(ctx, do, req)
 		}))
 	}

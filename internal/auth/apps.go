@@ -169,21 +169,16 @@ func OpenAppPasswords(path string, canonical func(string) (string, error), logge
 	return f, nil
 }
 
-// Labels returns the labels of the app passwords of a canonical name.
-func (f *AppFile) Labels(user string) (labels []string) {
+// List returns the app passwords of a canonical name, except revoked ones.
+func (f *AppFile) List(user string) []AppPassword {
 	f.checked.Store(0) // the operator may have just revoked them
 	f.look()
-	for _, p := range f.of(user) {
-		labels = append(labels, p.Label)
-	}
-	return labels
+	return f.of(user)
 }
 
 // Digest returns the Digest of a user's app password, or "".
 func (f *AppFile) Digest(user, label string) string {
-	f.checked.Store(0)
-	f.look()
-	for _, p := range f.of(user) {
+	for _, p := range f.List(user) {
 		if p.Label == label {
 			return p.Digest()
 		}

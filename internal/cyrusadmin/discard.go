@@ -11,7 +11,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// Only cyrussync.Delete and DeleteInUse may call the methods of this file that delete: they have the safety rules.
+// Only cyrussync/delete.go may call the methods of this file that delete: it has the safety rules.
 
 // neverExpires is the time in a deleted mailbox's name that keeps cyr_expire away from it for longest.
 const neverExpires = "7FFFFFFF"
@@ -115,7 +115,12 @@ func (c *Client) opensNameOrID(ctx context.Context, f Folder) (bool, error) {
 
 // addTombstone returns the command that records a unique ID as deleted, under the ID's HiddenName.
 func (c *Client) addTombstone(id string) string {
-	return fmt.Sprintf("SYNCAPPLY LOCAL_MAILBOX %%(UNIQUEID %s MBOXNAME %s MBOXTYPE d HIGHESTMODSEQ 1)", quote(id), quote(c.HiddenName(mbox.Name(id))))
+	return recordCommand(c.HiddenName(mbox.Name(id)), id, "d")
+}
+
+// recordCommand stores a record that has no mailbox. The letters are those of Cyrus's mboxlist_string_to_mbtype.
+func recordCommand(name mbox.Name, id, letters string) string {
+	return fmt.Sprintf("SYNCAPPLY LOCAL_MAILBOX %%(UNIQUEID %s MBOXNAME %s MBOXTYPE %s HIGHESTMODSEQ 1)", quote(id), quote(name), letters)
 }
 
 // HiddenName is the name that RemoveUnreplicated gives a folder.
@@ -177,10 +182,27 @@ func (c *Client) RemoveInUse(ctx context.Context, f Folder) error {
 	return c.changeTree(ctx, "DELETE "+name)
 }
 
-// LocalRemoveUser deletes a user's folders, except deleted ones, and their subscriptions, seen state, quota and scripts,
-// without telling the map. It ends the user's sessions on the backend.
+// LocalRemoveUser deletes a user's folders, and their subscriptions, seen state, quota and scripts, without telling the map.
+// Only Cyrus 3.2 includes deleted folders (sync_support.c, sync_apply_unuser). It ends the user's sessions on the backend.
 func (c *Client) LocalRemoveUser(ctx context.Context, user mbox.UserID) error {
 	return c.sync(ctx, syncCommand("SYNCAPPLY LOCAL_UNUSER %s", quote(user)), nil)
+}
+
+// RemoveUserFiles is LocalRemoveUser for an inbox that does not exist. From 3.6 on, Cyrus finds a user's files through the record
+// of the inbox, and ignores a tombstone unless it has the storage layout of 3.4 (sync_support.c, sync_apply_unuser; user.c,
+// user_deletedata). So this overwrites that record: with a placeholder for the files under a unique ID, or else with such a
+// tombstone for those under the name. A tombstone with the ID remains.
+func (c *Client) RemoveUserFiles(ctx context.Context, inbox mbox.Name, id string, byID bool) error {
+	user, _ := c.ns.Owner(inbox)
+	if !c.HasSieveFolders() {
+		return c.LocalRemoveUser(ctx, user)
+	}
+
+	remove := fmt.Sprintf("SYNCAPPLY LOCAL_UNUSER %s", quote(user))
+	if byID {
+		return c.applyAll(ctx, recordCommand(inbox, id, "i"), remove, recordCommand(inbox, id, "d"))
+	}
+	return c.applyAll(ctx, recordCommand(inbox, id, "dl"), remove)
 }
 
 // A barrier ends with the deletion of a user who cannot exist: Cyrus allows no ";" in the name of a mailbox (mboxname.c, GOODCHARS,

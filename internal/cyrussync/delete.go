@@ -202,6 +202,64 @@ func DeleteInUse(ctx context.Context, c *cyrusadmin.Client, folders []cyrusadmin
 	return nil
 }
 
+// DeleteFilesByID deletes the scripts, subscriptions, seen state and databases that Cyrus 3.6 and later keep under the unique ID of
+// an inbox, unless a mailbox still has that ID.
+func DeleteFilesByID(ctx context.Context, c *cyrusadmin.Client, uniqueID string) error {
+	if !c.HasSieveFolders() {
+		return nil
+	}
+
+	inUse := false
+	if err := c.IDs(ctx, func(_ mbox.Extern, id string) { inUse = inUse || id == uniqueID }); err != nil || inUse {
+		return err
+	}
+	return c.RemoveUserFiles(ctx, mbox.Name("user."+ProbePrefix+newUniqueID()), uniqueID, true)
+}
+
+// DeleteFilesByName deletes such files under a user's name, and the quota. On a replica it includes the folders that replication
+// has left without an inbox, and the files of the former ones. former has their partitions. It fails with an ErrKept if
+// any other folder would go too.
+func DeleteFilesByName(ctx context.Context, c *cyrusadmin.Client, inbox mbox.Name, isReplica bool, former map[mbox.Name]string) error {
+	folders, err := c.Folders(ctx, inbox)
+	if err != nil {
+		return err
+	}
+	if presence, err := c.Lookup(ctx, inbox); err != nil || presence == cyrusadmin.Present { // also if it cannot be opened
+		return cmp.Or(err, keep(ErrKept, "it still has that inbox"))
+	}
+
+	var live []cyrusadmin.Folder
+	for _, f := range folders {
+		switch deleted := c.Namespace().IsDeleted(f.Name); {
+		case deleted && !c.HasSieveFolders():
+			return keep(ErrKept, "Cyrus before 3.6 may purge %s with them: wait until cyr_expire has removed that", f.Name)
+		case deleted:
+		case !isReplica:
+			return keep(ErrKept, "Cyrus would delete %s with them: see murderctl doctor", f.Name)
+		default:
+			live = append(live, f)
+		}
+	}
+
+	ids, err := CheckIDs(ctx, c, live)
+	if err := cmp.Or(err, ids.permits(server(c), live)); err != nil {
+		return err
+	}
+
+	// Cyrus 3.2 turns a deleted parent into a placeholder. Replicating that replaces the record and leaves the files (sync_support.c,
+	// sync_apply_mailbox). An empty folder in their place takes them along.
+	existing := byName(live)
+	for name, partition := range former {
+		if _, exists := existing[name]; exists || !name.Below(inbox) || !isReplica || c.HasSieveFolders() {
+			continue
+		}
+		if err := c.Apply(ctx, cyrusadmin.EmptyFolder(name, newUniqueID(), partition, mbox.WipeACL), nil); err != nil {
+			return err
+		}
+	}
+	return c.RemoveUserFiles(ctx, inbox, newUniqueID(), false)
+}
+
 // DeleteProbe deletes a mailbox or user for which IsProbe is true, if the backend has it.
 func DeleteProbe(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
 	if !IsProbe(name) {

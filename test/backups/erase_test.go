@@ -13,6 +13,7 @@ import (
 
 	"murder/cluster/mailboxes/provision"
 	"murder/test/cyrus"
+	"murder/test/kit/imapline"
 	"murder/test/kit/mailuser"
 	"murder/test/kit/safety"
 	"murder/test/kit/wait"
@@ -84,10 +85,23 @@ func nextSecond() {
 
 func TestEraseLeavesNoMail(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, siteOptions{Pair: true, Cyrus: cyrus.Options{HTTP: true}})
+	eraseLeavesNoMail(t, cyrus.Options{HTTP: true})
+}
+
+func TestEraseLeavesNoMailInTheOldLayout(t *testing.T) {
+	t.Parallel()
+	if !cyrus.AtLeast(t, 3, 6) {
+		t.Skip("it is the only layout")
+	}
+	eraseLeavesNoMail(t, cyrus.Options{HTTP: true, Conf: map[string][]string{"": {"mailbox_legacy_dirs: yes"}}})
+}
+
+func eraseLeavesNoMail(t *testing.T, o cyrus.Options) {
+	s := startSite(t, siteOptions{Pair: true, Cyrus: o})
 	s.fill(t, s.be1, "u1", "erased")
 	s.fill(t, s.be1, "u2", "kept")
 	addEventAndContact(t, s.be1, "u1")
+	s.as(t, s.be1, "u1", "CREATE INBOX.Work.Sub", appendCommand("INBOX.Work.Sub", "", "erased-below"))
 	s.deliver(t, "list", largeSize, "u1", "u2")
 	s.as(t, s.be1, "u2", "SETACL INBOX.Work u1 lrs")
 	s.as(t, s.be1, "u1", "SELECT user.u2.Work", `STORE 1 +FLAGS \Seen`)
@@ -98,6 +112,9 @@ func TestEraseLeavesNoMail(t *testing.T) {
 
 	wantText(t, s.fails(t, "mailbox", "erase", "u1"), "CANNOT", s.be1.Server, s.be2.Server, "DELETED.user.u1.Old", "repository of c1", "Not erased")
 	s.wantKept(t, "erased", s.be1, s.be2)
+	if events := s.ctl(t, "events", "--kind", "admin"); strings.Contains(events, "erased") {
+		t.Errorf("the plan is in the audit log: %s", events)
+	}
 	r := s.erase(t, "u1")
 	wantText(t, strings.Join(r.Remains, "\n"), "lists of runs", "audit log")
 	uniqueID, _, _ := strings.Cut(r.ID, "/")
@@ -111,7 +128,8 @@ func TestEraseLeavesNoMail(t *testing.T) {
 	}
 	for _, n := range []*cyrus.Node{s.be1, s.be2} {
 		for name := range filesIn(t, n.Dir()) {
-			if strings.Contains(name, uniqueID) && !strings.Contains(name, "lock/") && !strings.Contains(name, "counters") {
+			isUsers := strings.Contains(name, uniqueID) || strings.Contains(name, "/u1/")
+			if isUsers && !strings.Contains(name, "lock/") && !strings.Contains(name, "counters") {
 				t.Errorf("%s still has the file %s", n.Name, name)
 			}
 		}
@@ -168,6 +186,10 @@ func TestEraseFollowsThePersonAndNotTheName(t *testing.T) {
 	s.fill(t, s.be1, "u1", "present")
 	s.backUp(t)
 	s.awaitReplicated(t)
+	haveDeleted := []*cyrus.Node{s.be1, s.be2}
+	if !cyrus.AtLeast(t, 3, 4) && len(stored(t, s.be2, "second-work")) == 0 { // the rename has purged them (sync_support.c, sync_apply_unuser)
+		haveDeleted = haveDeleted[:1]
+	}
 	wantText(t, s.fails(t, "mailbox", "erase", "u2"), "other name, user.u1", "may be another person's")
 	s.erase(t, "u2")
 	s.wantErased(t, "renamed")
@@ -187,7 +209,35 @@ func TestEraseFollowsThePersonAndNotTheName(t *testing.T) {
 	s.erase(t, "u1")
 	wantText(t, s.fails(t, "mailbox", "erase", "u1", "--yes"), "already erased", "(deleted") // it does not go on to the earlier user
 	s.wantErased(t, "present")
-	s.wantKept(t, "second", s.be1, s.be2)
+	s.wantKept(t, "second", haveDeleted...)
+}
+
+func TestEraseSparesDeletedFoldersOnAnOldReplica(t *testing.T) {
+	t.Parallel()
+	if cyrus.AtLeast(t, 3, 6) {
+		t.Skip("removing a user's files purges no deleted folder")
+	}
+	s := startSite(t, siteOptions{Pair: true})
+	s.fill(t, s.be1, "u1", "earlier")
+	s.backUp(t)
+	s.ctl(t, "mailbox", "delete", "u1", "--yes")
+	nextSecond()
+	s.fill(t, s.be1, "u1", "erased")
+	s.awaitReplicated(t)
+	s.as(t, s.be2, "cyrus", "LOCALCREATE user.u1.Stray")
+
+	wantText(t, s.fails(t, "mailbox", "erase", "u1", "--yes"), "PARTLY ERASED", s.be2.Server+" may still have scripts", "cyr_expire")
+	s.wantKept(t, "earlier", s.be1, s.be2)
+
+	nextSecond()
+	for _, n := range s.rig.Backends() {
+		must[string](t)(n.Exec("cyr_expire", "-D", "0"))
+	}
+	s.erase(t, "u1")
+	s.wantErased(t, "erased")
+	if left := s.as(t, s.be2, "cyrus", `LIST "" *u1*`); left != "" {
+		t.Errorf("the replica still has %s", left)
+	}
 }
 
 func TestEraseOfAUserWhoIsOnlyInBackups(t *testing.T) {
@@ -216,7 +266,16 @@ func TestEraseContinuesAfterOutages(t *testing.T) {
 	s := startSite(t, siteOptions{Pair: true, Coordinators: 3, BackupNodes: []string{"c3"}, Settings: []string{"f1/users.app_passwords=" + passwords}})
 	s.fill(t, s.be1, "u1", "erased")
 	s.fill(t, s.be1, "u2", "kept")
-	s.ctl(t, "user", "app-password", "add", "u1", "--label", "phone", "--file", passwords)
+	var app struct{ Password string }
+	noError(t, json.Unmarshal([]byte(s.ctl(t, "user", "app-password", "add", "u1", "--label", "phone", "--file", passwords, "-o", "json")), &app))
+	logsIn := func() bool {
+		c, err := imapline.Login(s.Addr("f1", "imap"), "u1", app.Password)
+		if err == nil {
+			c.Close()
+		}
+		return err == nil
+	}
+	wait.Until(t, patience, "the app password works", logsIn)
 	s.backUp(t)
 	s.awaitReplicated(t)
 
@@ -230,9 +289,8 @@ func TestEraseContinuesAfterOutages(t *testing.T) {
 	noError(t, s.be2.Start())
 	noError(t, s.Start("c3"))
 	s.awaitReplicated(t)
-	s.ctl(t, "user", "app-password", "remove", "u1", "phone", "--file", passwords)
 	s.at = "c2"
-	wait.Until(t, patience, "the erasure is complete", func() bool { // the frontend reads the file again soon
+	wait.Until(t, patience, "the erasure is complete", func() bool {
 		out, err := s.Murderctl(t.Context(), s.at, "mailbox", "erase", "u1", "--yes")
 		t.Log(string(out), err)
 		return err == nil
@@ -240,6 +298,11 @@ func TestEraseContinuesAfterOutages(t *testing.T) {
 	s.wantErased(t, "erased")
 	s.wantKept(t, "kept", s.be1, s.be2)
 	wantText(t, s.ctl(t, "events", "--kind", "admin"), "could not be erased", "was erased")
+
+	s.ctl(t, "mailbox", "create", "u1", "--reuse-name", "--backend", s.be1.Server) // it is refused for a name with app passwords
+	if logsIn() {
+		t.Errorf("%sthe app password opens the next user's mail", safety.Violation)
+	}
 }
 
 func TestUnfinishedErasureSparesTheNextUser(t *testing.T) {

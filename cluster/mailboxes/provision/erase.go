@@ -25,9 +25,9 @@ const eraseHelp = "docs/guides/cyrus.md#erase-a-user"
 // alwaysRemains is what no command reaches.
 var alwaysRemains = []string{
 	"mail in other users' and shared folders, in exports, and in your own snapshots",
-	"the names of the user and the folders: in Cyrus's records of deleted mailboxes, the map's history and backups, and the audit log",
+	"the names of the user and the folders: in Cyrus's tombstones and empty databases, the map's history and backups, and the audit log",
 	"addresses and Message-IDs: in logs, Cyrus's record of deliveries, and the records of murderctl trace",
-	"on a replica with Cyrus 3.6 or later, if the user had the storage layout of 3.4: the compiled scripts and databases under their name",
+	"files under a name that another user has now, such as seen state, if they can be that user's",
 	"the account, and its aliases",
 }
 
@@ -103,6 +103,7 @@ func (s *Service) erase(ctx context.Context, req EraseRequest) (_ EraseReport, e
 		return e.report, err
 	}
 	admin.Describe(ctx, string(e.inbox), "id "+e.Identity)
+	admin.OnlyPlans(ctx, !req.Apply)
 	if err := e.plan(ctx); err != nil {
 		return e.report, err
 	}
@@ -162,11 +163,16 @@ func (e *erasure) identify(ctx context.Context, chosen string) error {
 	if e.inUse {
 		e.note(e.inbox, timeOnly(e.host.Now()))
 	}
-	for h, inboxes := range e.inboxes(ctx, e.Identity) {
-		for _, f := range inboxes {
+	e.visit(func(h *holder) (err error) {
+		h.folders, err = h.client.FoldersByID(ctx, []string{e.uniqueID()})
+		return err
+	})
+	for _, h := range e.holders {
+		for _, f := range h.folders {
 			record, mapped := e.d.Get(f.Name)
 			c, isDeleted := names.AsCopy(e.d.ns, f.Name)
 			switch {
+			case f.Identity() != e.Identity:
 			case isDeleted && c.Original.IsInbox() && !e.d.isProtected(f):
 				e.note(c.Original, lineage.Moment{Index: cmp.Or(record.Index, e.d.Index()), Time: c.At})
 			case isDeleted || !mapped || record.Location.Server() != h.server || f.Name == e.inbox:
@@ -277,16 +283,16 @@ func (e *erasure) plan(ctx context.Context) error {
 
 func (e *erasure) planOn(ctx context.Context, h *holder) error {
 	deleted, live, kept := e.sort(h)
-	if e.d.Standby(h.server) && !h.client.HasSieveFolders() {
-		e.report.Remains = append(e.report.Remains, fmt.Sprintf("on %s, whose Cyrus is older than 3.6: possibly the scripts, subscriptions, "+
-			"seen state, quota, databases and single folders under the user's names", h.server))
-	}
 	if len(kept) > 0 {
 		e.report.Remains = append(e.report.Remains, fmt.Sprintf("on %s, deleted folders that may be another person's: %s", h.server, some(folderNames(kept))))
 	}
 	own := &target{client: h.client, folders: append(live, deleted...), report: ChangeReport{Server: h.server}}
 	if len(own.folders) == 0 {
 		return nil
+	}
+	for _, f := range own.folders {
+		c, _ := names.AsCopy(e.d.ns, f.Name)
+		h.former[cmp.Or(c.Original, f.Name)] = f.Partition
 	}
 	e.report.Folders[h.server] = folderNames(own.folders)
 	_, err := own.checkIDs(ctx)
@@ -297,8 +303,7 @@ func (e *erasure) planOn(ctx context.Context, h *holder) error {
 func (e *erasure) apply(ctx context.Context) error {
 	r := &e.report
 	r.Notes, r.Pending = nil, nil
-	uniqueID, _, _ := strings.CutLast(e.Identity, "/")
-	oldFiles, err := e.cfg.RemoveOldFiles(ctx, uniqueID)
+	oldFiles, err := e.cfg.RemoveOldFiles(ctx, e.uniqueID())
 	if err != nil {
 		return outcome.Refuse("nothing was erased: %v", err)
 	}
@@ -313,6 +318,14 @@ func (e *erasure) apply(ctx context.Context) error {
 	e.visit(func(h *holder) error { return h.list(ctx, r.Names...) })
 	for _, h := range e.holders {
 		e.check(h)
+		if h.err != nil {
+			continue
+		}
+		for _, name := range r.Names {
+			if err := e.clearName(ctx, h, name); err != nil {
+				e.pend("%s may still have scripts, subscriptions, seen state or databases of %s: %.400v", h.server, name, err)
+			}
+		}
 	}
 	remains, failures := e.cfg.Backups.EraseUser(ctx, e.inbox, e.Identity)
 	r.Remains, r.Pending = slices.Concat(oldFiles, remains, r.Remains), append(r.Pending, failures...)
@@ -347,22 +360,37 @@ func (e *erasure) deleteUser(ctx context.Context, apply bool) error {
 		return err
 	}
 	if !apply {
-		e.report.Notes = e.releaseNotes(ctx, freed)
+		e.report.Notes = append(e.report.Notes, fmt.Sprintf("%s loses any app passwords, and the rights on %s.",
+			freed.user, cmp.Or(listGrants(freed.grants), "other mailboxes")))
 		return nil
 	}
 
+	freed.keepFiles = true
 	notes, err := e.release(ctx, *freed)
-	if e.report.Remains = append(notes, e.report.Remains...); err != nil {
+	if e.report.Pending = append(e.report.Pending, notes...); err != nil {
 		e.pend("%s may keep rights on other mailboxes: %.500v", freed.user, err)
 	}
-	found := e.appPasswords(ctx, appPasswordQuery{User: freed.user, Forget: true})
-	if found.revoke != "" {
+	e.revokeAppPasswords(ctx, freed.user)
+	return nil
+}
+
+// revokeAppPasswords makes all frontends refuse a user's lines in their files, which murderd cannot write.
+func (e *erasure) revokeAppPasswords(ctx context.Context, user mbox.UserID) {
+	found := e.appPasswords(ctx, appPasswordQuery{User: user, Forget: true})
+	for rows := range slices.Chunk(found.revocations, fsm.MaxCredentialRows) {
+		if err := e.host.Propose(ctx, fsm.PutCredentials{Rows: rows}); err != nil {
+			e.pend("the app passwords could not be revoked: %v", err)
+		}
+	}
+
+	if found.inDatabase {
 		e.pend("revoke the app passwords %s", found.revoke)
+	} else if found.revoke != "" {
+		e.report.Remains = append(e.report.Remains, "the hashes of the revoked app passwords. Remove them "+found.revoke)
 	}
 	if unknown := strings.TrimSpace(strings.Join(found.unchecked, " ") + " " + found.outage); unknown != "" {
 		e.pend("app passwords could not be checked on %s", unknown)
 	}
-	return nil
 }
 
 func (e *erasure) deleteInbox(ctx context.Context, root mbox.Entry, apply bool) error {

@@ -24,6 +24,11 @@ type person struct {
 	Held map[mbox.Name]lineage.Moment `json:"held,omitempty"`
 }
 
+func (p person) uniqueID() string {
+	id, _, _ := strings.CutLast(p.Identity, "/")
+	return id
+}
+
 // note keeps the first moment that it is given for a name.
 func (p person) note(name mbox.Name, at lineage.Moment) bool {
 	_, known := p.Held[name]
@@ -59,11 +64,12 @@ func (d directory) noteRenames(p person, name mbox.Name) {
 	}
 }
 
+type period struct{ from, until time.Time }
+
 // tenure returns the period in which a person had a name. others are the deletions of other inboxes of that name. Where the
 // history has no arrival, changeTimeout allows for the time that the deletion of all folders takes. Times are whole seconds,
 // and one that is shared with another user counts as theirs.
-func (d directory) tenure(p person, name mbox.Name, others []time.Time) (from, until time.Time) {
-	held := p.Held[name]
+func (d directory) tenure(held lineage.Moment, name mbox.Name, others []time.Time) period {
 	own, next := d.arrivals(name, held)
 	starts, ends := []time.Time{own.Time}, []time.Time{held.Time.Add(changeTimeout)}
 	if !next.Time.IsZero() {
@@ -80,12 +86,12 @@ func (d directory) tenure(p person, name mbox.Name, others []time.Time) (from, u
 			starts = append(starts, deleted.Add(time.Second))
 		}
 	}
-	return slices.MaxFunc(starts, time.Time.Compare), slices.MinFunc(ends, time.Time.Compare)
+	return period{slices.MaxFunc(starts, time.Time.Compare), slices.MinFunc(ends, time.Time.Compare)}
 }
 
 // owns reports whether a deleted folder is the person's. Cyrus records only the name and the time of the deletion. For the test
 // of the UIDVALIDITY, see undelete.checkSameOwner.
-func (p person) owns(f cyrusadmin.Folder, c names.Copy, from, until time.Time) bool {
+func (p person) owns(f cyrusadmin.Folder, c names.Copy, tenure period) bool {
 	if c.Original.IsInbox() {
 		return f.Identity() == p.Identity
 	}
@@ -93,7 +99,7 @@ func (p person) owns(f cyrusadmin.Folder, c names.Copy, from, until time.Time) b
 	_, validity, _ := strings.CutLast(p.Identity, "/")
 	created, _ := strconv.ParseInt(validity, 10, 64) // 0 excludes nothing
 	isOlder := c.At.Unix() <= created && int64(f.UIDValidity) < created
-	return !isOlder && !c.At.Before(from) && !c.At.After(until)
+	return !isOlder && !c.At.Before(tenure.from) && !c.At.After(tenure.until)
 }
 
 // isProtected reports whether the cluster keeps a deleted folder, because it may be another person's only copy: see

@@ -3,11 +3,10 @@ package provision
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -27,11 +26,10 @@ const replicaLimit = 30 * time.Second
 // holder is a server that may have folders of the person.
 type holder struct {
 	server  mbox.Server
+	former  map[mbox.Name]string // the partitions of the person's folders in the plan, by their names before any deletion
 	client  *cyrusadmin.Client
 	err     error               // ends the work on it
 	folders []cyrusadmin.Folder // under the person's names, whichever user owns them
-
-	partition string // any that it has
 }
 
 // visit runs a task on all servers that have not failed.
@@ -51,7 +49,7 @@ func (e *erasure) connect(ctx context.Context) {
 	for _, standby := range []bool{false, true} {
 		for _, server := range e.admin.Named() {
 			if !e.d.Fenced(server) && e.d.Standby(server) == standby {
-				e.holders = append(e.holders, &holder{server: server})
+				e.holders = append(e.holders, &holder{server: server, former: map[mbox.Name]string{}})
 			}
 		}
 	}
@@ -76,32 +74,15 @@ func (h *holder) list(ctx context.Context, inboxes ...mbox.Name) error {
 		if err != nil {
 			return err
 		}
-		if h.folders = append(h.folders, folders...); len(folders) > 0 {
-			h.partition = folders[0].Partition
-		}
+		h.folders = append(h.folders, folders...)
 	}
 	return nil
 }
 
 func (e *erasure) names() []mbox.Name { return slices.Sorted(maps.Keys(e.Held)) }
 
-// inboxes returns the inboxes with an identity, deleted or not, on all servers.
-func (e *erasure) inboxes(ctx context.Context, identity string) map[*holder][]cyrusadmin.Folder {
-	var mu sync.Mutex
-	found := map[*holder][]cyrusadmin.Folder{}
-	uniqueID, _, _ := strings.CutLast(identity, "/")
-	e.visit(func(h *holder) error {
-		folders, err := h.client.FoldersByID(ctx, []string{uniqueID})
-		mu.Lock()
-		defer mu.Unlock()
-		found[h] = slices.DeleteFunc(folders, func(f cyrusadmin.Folder) bool { return f.Identity() != identity })
-		return err
-	})
-	return found
-}
-
-// tenures returns a function that caches the tenure of each name.
-func (e *erasure) tenures() func(mbox.Name) (from, until time.Time) {
+// tenures returns when the person had each name.
+func (e *erasure) tenures() map[mbox.Name]period {
 	others := map[mbox.Name][]time.Time{}
 	for _, h := range e.holders {
 		for _, f := range h.folders {
@@ -111,29 +92,24 @@ func (e *erasure) tenures() func(mbox.Name) (from, until time.Time) {
 		}
 	}
 
-	periods := map[mbox.Name][2]time.Time{}
+	periods := map[mbox.Name]period{}
 	for name := range e.Held {
-		from, until := e.d.tenure(e.person, name, others[name])
-		periods[name] = [2]time.Time{from, until}
+		periods[name] = e.d.tenure(e.Held[name], name, others[name])
 	}
-	return func(name mbox.Name) (from, until time.Time) {
-		period := periods[fsm.MoveRoot(name)]
-		return period[0], period[1]
-	}
+	return periods
 }
 
 // sort divides a server's folders into the person's deleted ones, the person's others, and the deleted ones that stay.
 func (e *erasure) sort(h *holder) (deleted, live, kept []cyrusadmin.Folder) {
-	tenure, ownInbox := e.tenures(), map[mbox.Name]bool{}
+	tenures, ownInbox := e.tenures(), map[mbox.Name]bool{}
 	for _, f := range h.folders { // each inbox precedes its folders
 		ownInbox[f.Name] = f.Identity() == e.Identity
 		c, isDeleted := names.AsCopy(e.d.ns, f.Name)
-		from, until := tenure(f.Name)
 		switch {
 		case !isDeleted && ownInbox[fsm.MoveRoot(f.Name)]:
 			live = append(live, f)
 		case !isDeleted:
-		case e.owns(f, c, from, until) && !e.d.isProtected(f):
+		case e.owns(f, c, tenures[fsm.MoveRoot(f.Name)]) && !e.d.isProtected(f):
 			deleted = append(deleted, f)
 		default:
 			kept = append(kept, f)
@@ -155,15 +131,9 @@ func (e *erasure) purge(ctx context.Context) {
 			h.err = e.purgeOn(ctx, h)
 		}
 	}
-
-	for _, standby := range []bool{true, false} { // a backend's empty user can reach its replica
-		e.visit(func(h *holder) error {
-			if e.d.Standby(h.server) != standby || !h.client.HasSieveFolders() {
-				return nil
-			}
-			return cmp.Or(e.reindexScripts(ctx, h), e.removeUserFiles(ctx, h))
-		})
-	}
+	e.visit(func(h *holder) error {
+		return cmp.Or(e.reindexScripts(ctx, h), cyrussync.DeleteFilesByID(ctx, h.client, e.uniqueID()))
+	})
 }
 
 // reindexScripts repairs what the purge does to other users of the names. A name still leads to the files of a renamed one.
@@ -172,7 +142,7 @@ func (e *erasure) reindexScripts(ctx context.Context, h *holder) (err error) {
 	for name := range e.Held {
 		renamed, _ := history.Departures(e.d.View, name)
 		for _, inbox := range append(renamed, name) {
-			if record, _ := e.host.State().Get(inbox); inbox.IsInbox() && record.Location.Server() == e.d.Active(h.server) {
+			if record, _ := e.host.State().Get(inbox); inbox.IsInbox() && h.client.HasSieveFolders() && record.Location.Server() == e.d.Active(h.server) {
 				err = cmp.Or(err, h.client.ReindexScripts(ctx, inbox+".#sieve"))
 			}
 		}
@@ -180,29 +150,40 @@ func (e *erasure) reindexScripts(ctx context.Context, h *holder) (err error) {
 	return err
 }
 
-// removeUserFiles reaches the scripts, subscriptions, seen state and databases that a replica keeps: from Cyrus 3.6 on they are
-// named after the inbox's unique ID, and stay if that was deleted first (sync_support.c, sync_apply_unuser). So an empty user is
-// created with that ID, and deleted.
-func (e *erasure) removeUserFiles(ctx context.Context, h *holder) error {
-	uniqueID, _, _ := strings.CutLast(e.Identity, "/")
-	probe := mbox.Name(fmt.Sprintf("user.%s%.6x", cyrussync.ProbePrefix, sha256.Sum256([]byte(uniqueID+string(h.server)))))
-	if err := cyrussync.DeleteProbe(ctx, h.client, probe); err != nil { // of an interrupted attempt
+// clearName removes the files under one of the person's names, unless they can be its present user's. A replica keeps them when a
+// user is deleted: Cyrus 3.2 does not log that (user.c, user_deletedata), and for later ones see cyrusadmin.Client.RemoveUserFiles.
+// No command shows all of them, but a backend deletes its own, so there it acts only on evidence.
+func (e *erasure) clearName(ctx context.Context, h *holder, inbox mbox.Name) error {
+	v, taken, takenHere := e.host.State(), false, false
+	mbox.Subtree(v, inbox, func(record mbox.Entry) bool {
+		taken, takenHere = true, record.Location.Server() == v.Active(h.server)
+		return !takenHere
+	})
+	if _, moving := v.MoveOf(inbox); moving || takenHere {
+		return nil
+	}
+
+	found, hasSeen, err := h.hasFiles(ctx, inbox)
+	if err != nil || taken && hasSeen || !found && !v.Standby(h.server) {
 		return err
 	}
-	inUse := false
-	if err := h.client.IDs(ctx, func(_ mbox.Extern, id string) { inUse = inUse || id == uniqueID }); err != nil || inUse {
+	if err := cyrussync.DeleteFilesByName(ctx, h.client, inbox, v.Standby(h.server), h.former); err != nil {
 		return err
 	}
 
-	e.d.AscendAtWithoutACL(string(e.d.Active(h.server))+"!", func(record mbox.Entry) bool {
-		h.partition = cmp.Or(h.partition, record.Location.Partition())
-		return false
-	})
-	err := h.client.Apply(ctx, cyrusadmin.EmptyFolder(probe, uniqueID, cmp.Or(h.partition, "default"), mbox.WipeACL), nil)
-	if guessed := h.partition == ""; err != nil && (!guessed || !cyrussync.IsRefusal(err)) { // an empty backend shows no partition
-		return fmt.Errorf("removing the user's files: %w", err)
+	if found, _, err = h.hasFiles(ctx, inbox); found { // Cyrus ignores a file that it cannot remove
+		return errors.New("Cyrus has not removed them: check the permissions of sievedir and configdirectory")
 	}
-	return cyrussync.DeleteProbe(ctx, h.client, probe)
+	return err
+}
+
+func (h *holder) hasFiles(ctx context.Context, inbox mbox.Name) (found, hasSeen bool, _ error) {
+	meta, err := h.client.MetaOutsideFolders(ctx, inbox)
+	if err != nil {
+		return false, false, err
+	}
+	quota, err := h.client.QuotaLimits(ctx, inbox)
+	return meta.HasSeen || len(meta.Scripts)+len(meta.Subscriptions) > 0 || quota.Root != "", meta.HasSeen, err
 }
 
 func (e *erasure) purgeOn(ctx context.Context, h *holder) error {

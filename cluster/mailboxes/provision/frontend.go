@@ -60,12 +60,12 @@ func (s *Service) serveAccounts(ctx context.Context, _ identity.Member, users []
 		if err != nil {
 			return nil, err
 		}
-		_, labels := s.cfg.AppPasswords(user)
+		_, inFile := s.cfg.AppPasswords(user)
 		var databases []string
 		if outage == nil {
 			databases, outage = s.cfg.AppDatabases(ctx, user)
 		}
-		account.HasAppPasswords = len(labels)+len(databases) > 0
+		account.HasAppPasswords = len(inFile)+len(databases) > 0
 		accounts[user] = account
 	}
 	return accounts, nil

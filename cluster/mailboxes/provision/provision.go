@@ -18,6 +18,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
+	"murder/internal/auth"
 	"murder/internal/cyrusadmin"
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
@@ -34,8 +35,8 @@ type Config struct {
 	Placement func() *placement.Config
 	// Account looks up a user in a frontend's sources. It fails only if they are unavailable.
 	Account func(context.Context, mbox.UserID) (Account, error)
-	// AppPasswords returns this node's file of app passwords, and the labels that a user has in it.
-	AppPasswords func(mbox.UserID) (file string, labels []string)
+	// AppPasswords returns this node's file of app passwords, and those that a user has in it.
+	AppPasswords func(mbox.UserID) (file string, list []auth.AppPassword)
 	// AppDatabases returns this node's SQL sources in which a user has app passwords.
 	AppDatabases func(context.Context, mbox.UserID) ([]string, error)
 	// ForgetLogins drops this node's cached password checks of a user.

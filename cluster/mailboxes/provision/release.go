@@ -25,6 +25,7 @@ type release struct {
 	inUse  bool // the next user has the inbox already, so private data may be theirs, and stays
 
 	keepBinding bool // the token binding is the next user's already
+	keepFiles   bool // the caller removes the seen state and the subscriptions
 }
 
 // checkRelease refuses a change after which a name would keep rights.

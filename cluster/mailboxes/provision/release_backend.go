@@ -128,7 +128,7 @@ func (r localRelease) moveAnnotations(ctx context.Context, name mbox.Name, list 
 // In the storage layout of 3.4, Cyrus copies the subscriptions, and leaves the originals (imapd.c, cmd_rename).
 func (r localRelease) moveFiles(ctx context.Context, seen []cyrusadmin.Seen) error {
 	subscriptions, err := r.client.Subscriptions(ctx, r.user)
-	if err != nil || len(subscriptions)+len(seen) == 0 {
+	if err != nil || r.keepFiles || len(subscriptions)+len(seen) == 0 {
 		return err
 	}
 	for _, user := range r.renamed {

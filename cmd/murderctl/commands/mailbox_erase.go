@@ -18,10 +18,10 @@ func newMailboxErase(c *ctl) *cobra.Command {
 	var req provision.EraseRequest
 	cmd := &cobra.Command{
 		Use: "erase NAME", Short: "Destroy a user's mail on all servers and in all mail backups", Args: cobra.ExactArgs(1),
-		Long: "This cannot be undone. It covers deleted folders, scripts, calendars, contacts and earlier names, also\n" +
-			"of a user who is already deleted, and lists what remains. Disable the account first. If a server or a\n" +
-			"backup node is down, it erases the rest and exits with 1: repeat it later. Run this on a coordinator\n" +
-			"that has move.authname.",
+		Long: "This cannot be undone. It covers deleted folders, scripts, calendars, contacts, app passwords and earlier\n" +
+			"names, also of a user who is already deleted, and lists what remains. Disable the account first. If a\n" +
+			"server or a backup node is down, it erases the rest and exits with 1: repeat it later. Run this on a\n" +
+			"coordinator that has move.authname.",
 		Example: "  murderctl mailbox erase jane\n" +
 			"  murderctl mailbox erase jane --yes",
 	}

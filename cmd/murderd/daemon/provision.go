@@ -28,11 +28,11 @@ func (d *daemon) newUserAccount(ctx context.Context, user mbox.UserID) (provisio
 }
 
 // appPasswordsOf implements provision.Config.AppPasswords.
-func (d *daemon) appPasswordsOf(user mbox.UserID) (file string, labels []string) {
+func (d *daemon) appPasswordsOf(user mbox.UserID) (file string, list []auth.AppPassword) {
 	if apps := d.users.apps.Load(); apps != nil {
-		labels = apps.Labels(string(user))
+		list = apps.List(string(user))
 	}
-	return d.cfg.Users.AppPasswords, labels
+	return d.cfg.Users.AppPasswords, list
 }
 
 // appDatabasesOf implements provision.Config.AppDatabases.
