@@ -2,6 +2,7 @@ package cyrusadmin
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -107,6 +108,16 @@ func (d *dlist) text() (string, error) {
 	if quoted {
 		_, _ = d.in.Discard(1) // next has buffered it
 	}
+
+	// Most of a message list is atoms that are buffered whole.
+	buffered, _ := d.in.Peek(d.in.Buffered())
+	if !quoted {
+		if end := bytes.IndexAny(buffered, " ()\r\n"); end > 0 {
+			_, err := d.in.Discard(end)
+			return string(buffered[:end]), err
+		}
+	}
+
 	var s []byte
 	for len(s) < maxDlistString {
 		b, err := d.in.ReadByte()

@@ -62,23 +62,20 @@ func (u *Update) locate(f *Folder, needed []bool) (lost string, err error) {
 	var firstLost uint32
 	var count int
 	f.Messages, f.Bytes = 0, 0
-	f.rows, err = u.writeRows(func(add func(row) error) error {
-		return f.eachRow(func(r row) error {
-			slot := u.slot(r.guid)
-			r.object = noObject
-			if slot != 0 {
-				r.object, needed[slot-1] = u.objects[slot-1].Name, true
-			}
+	err = u.rewrite(f, func(r *row) {
+		slot := u.slot(r.guid)
+		r.object = noObject
+		if slot != 0 {
+			r.object, needed[slot-1] = u.objects[slot-1].Name, true
+		}
 
-			switch {
-			case r.expunged():
-			case slot == 0:
-				firstLost, count = cmp.Or(firstLost, r.uid), count+1
-			default:
-				f.Messages, f.Bytes = f.Messages+1, f.Bytes+r.size
-			}
-			return add(r)
-		})
+		switch {
+		case r.expunged():
+		case slot == 0:
+			firstLost, count = cmp.Or(firstLost, r.uid), count+1
+		default:
+			f.Messages, f.Bytes = f.Messages+1, f.Bytes+r.size
+		}
 	})
 
 	switch {
@@ -97,20 +94,11 @@ func (u *Update) writeIndex(w io.Writer, a Account) error {
 	}
 
 	archive := tar.NewWriter(w)
-	add := func(name string, data *io.SectionReader) {
-		if err == nil {
-			err = addMember(archive, name, u.at, data, u.message.scratch)
-		}
-	}
-	add(accountMember, io.NewSectionReader(bytes.NewReader(text), 0, int64(len(text))))
+	err = addMember(archive, accountMember, u.at, io.NewSectionReader(bytes.NewReader(text), 0, int64(len(text))))
 	for i, f := range a.Folders {
-		add(rowsMember(i), f.rows)
-		add(dumpMember(i), f.dump)
+		err = cmp.Or(err, addMember(archive, rowsMember(i), u.at, f.rows), addMember(archive, dumpMember(i), u.at, f.dump))
 	}
-	if err != nil {
-		return err
-	}
-	return archive.Close()
+	return cmp.Or(err, archive.Close())
 }
 
 // repack copies the messages that are still needed out of wasteful packs, so that those can expire.
@@ -132,8 +120,15 @@ func (u *Update) repack(ctx context.Context, folders []Folder) error {
 	}
 
 	for _, i := range wasteful(u.objects, live, u.at) {
-		wanted := func(guid string) bool { return inUse.Get(guid) == uint32(i+1) }
-		err := u.r.readMessages(ctx, u.objects[i].Name, "", u.message, wanted, func(guid string) error { return u.addToPack(ctx, guid) })
+		err := u.r.readMessages(ctx, u.objects[i].Name, "", func(m checked) error {
+			if inUse.Get(m.guid) != uint32(i+1) {
+				return nil
+			}
+			if err := u.message.Load(m); err != nil {
+				return err
+			}
+			return u.addToPack(ctx, m.guid)
+		})
 		if err != nil && !errors.Is(err, ErrCorrupt) { // the rest stays in that pack, where verification finds it
 			return err
 		}

@@ -7,45 +7,49 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
+	"slices"
 	"strings"
+
+	"golang.org/x/sync/errgroup"
 
 	"murder/internal/spool"
 )
 
-const copyBuffer = 64 << 10
-
 // errMismatch means that a message is not the one that its GUID stands for.
 var errMismatch = errors.New("a message does not match its GUID")
 
-// receiver holds one message at a time.
-type receiver struct {
-	spool.Buffer
-	scratch []byte
+// checked reads a message, and ends with errMismatch unless its GUID is its SHA-1 hash (Cyrus: message_guid.c, message_guid_generate).
+type checked struct {
+	guid string
+	data io.Reader
+	sum  hash.Hash
 }
 
-func (r *Repository) newReceiver() *receiver {
-	return &receiver{spool.Buffer{Dir: r.TempDir}, make([]byte, copyBuffer)}
-}
+func check(guid string, data io.Reader) checked { return checked{guid, data, sha1.New()} }
 
-// receive replaces the message. Its GUID is its SHA-1 hash (Cyrus: message_guid.c, message_guid_generate).
-func (m *receiver) receive(guid string, data io.Reader) error {
-	m.Reset()
-	sum := sha1.New()
-	if _, err := io.CopyBuffer(io.MultiWriter(&m.Buffer, sum), data, m.scratch); err != nil {
-		return err
+func (c checked) Read(p []byte) (int, error) {
+	n, err := c.data.Read(p)
+	c.sum.Write(p[:n])
+	if err == io.EOF && !strings.EqualFold(hex.EncodeToString(c.sum.Sum(nil)), c.guid) {
+		return n, errMismatch
 	}
-
-	if !strings.EqualFold(hex.EncodeToString(sum.Sum(nil)), guid) {
-		return errMismatch
-	}
-	return nil
+	return n, err
 }
 
 // Files calls each once for every wanted message that is stored, in no particular order, after checking it against its GUID.
 // file is valid only during that call. Files continues after a corrupt object, and then returns an ErrCorrupt.
 func (x *Index) Files(ctx context.Context, want func(guid string) bool, each func(guid string, file *io.SectionReader) error) error {
-	faults, err := x.files(ctx, func(r row) bool { return want(r.guid) }, each)
+	message := spool.Buffer{Dir: x.r.TempDir}
+	defer message.Close()
+
+	faults, err := x.files(ctx, 1, func(r row) bool { return want(r.guid) }, func(m checked) error {
+		if err := message.Load(m); err != nil {
+			return err
+		}
+		return each(m.guid, message.Reader())
+	})
 	if err == nil && len(faults) > 0 {
 		return fmt.Errorf("%d of the objects of %s cannot be read; the first: %w", len(faults), x.Root, faults[0])
 	}
@@ -54,81 +58,79 @@ func (x *Index) Files(ctx context.Context, want func(guid string) bool, each fun
 
 // demand is what is wanted from one object.
 type demand struct {
-	number   uint32 // from 1
+	object   string
 	messages int
 	guid     string // any of them, which for a large message is the only one
 }
 
-func (x *Index) files(ctx context.Context, want func(row) bool, each func(string, *io.SectionReader) error) (faults []*StoreError, _ error) {
-	demands, pending := map[string]*demand{}, spool.Table{Dir: x.r.TempDir}
+// files reads some objects at a time, and calls each for their wanted messages. each must read those to the end.
+func (x *Index) files(ctx context.Context, atOnce int, want func(row) bool, each func(checked) error) ([]*StoreError, error) {
+	var demands []demand
+	numbers, pending := map[string]uint32{}, spool.Table{Dir: x.r.TempDir} // places in demands, from 1: by object, and by GUID
 	defer pending.Close()
 
-	var names []string
 	err := eachRow(x.Folders, func(r row) error {
 		if r.object == noObject || pending.Get(r.guid) != 0 || !want(r) {
 			return nil
 		}
-		if demands[r.object] == nil {
-			names = append(names, r.object)
-			demands[r.object] = &demand{number: uint32(len(names)), guid: r.guid}
+		if numbers[r.object] == 0 {
+			demands = append(demands, demand{object: r.object, guid: r.guid})
+			numbers[r.object] = uint32(len(demands))
 		}
-		demands[r.object].messages++
-		pending.Set(r.guid, demands[r.object].number)
+		demands[numbers[r.object]-1].messages++
+		pending.Set(r.guid, numbers[r.object])
 		return nil
 	})
 	if err := cmp.Or(err, pending.Err()); err != nil {
 		return nil, err
 	}
 
-	message := x.r.newReceiver()
-	defer message.Close()
-	for _, name := range names {
-		d := demands[name]
-		wanted := func(guid string) bool { return pending.Get(guid) == d.number }
-		err := x.r.readMessages(ctx, name, d.guid, message, wanted, func(guid string) error {
-			pending.Set(guid, 0)
-			d.messages--
-			return each(guid, message.Reader())
+	faults := make([]*StoreError, len(demands))
+	readers, ctx := errgroup.WithContext(ctx)
+	readers.SetLimit(atOnce)
+	for i, d := range demands {
+		readers.Go(func() error {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			err := x.r.readMessages(ctx, d.object, d.guid, func(m checked) error {
+				if pending.Get(m.guid) != uint32(i+1) {
+					return nil
+				}
+				pending.Set(m.guid, 0)
+				d.messages--
+				return each(m)
+			})
+			if err = cmp.Or(pending.Err(), err); err == nil && d.messages > 0 {
+				err = corrupt(d.object, fmt.Errorf("it lacks %d messages", d.messages))
+			}
+			faults[i], err = splitFault(err)
+			return err
 		})
-		if err = cmp.Or(pending.Err(), err); err == nil && d.messages > 0 {
-			err = corrupt(name, fmt.Errorf("it lacks %d messages", d.messages))
-		}
-
-		if fault, ok := errors.AsType[*StoreError](err); ok && errors.Is(err, ErrCorrupt) {
-			faults = append(faults, fault)
-		} else if err != nil {
-			return nil, err
-		}
 	}
-	return faults, nil
+	err = readers.Wait()
+	return slices.DeleteFunc(faults, func(f *StoreError) bool { return f == nil }), err
 }
 
-// readMessages receives the wanted messages of a pack, or the large message with the GUID only.
-func (r *Repository) readMessages(ctx context.Context, name, only string, into *receiver, wanted func(string) bool, each func(guid string) error) error {
+// readMessages calls each for the messages of a pack, or for the large message with the GUID only.
+func (r *Repository) readMessages(ctx context.Context, name, only string, each func(checked) error) error {
 	o, err := r.open(ctx, name)
 	if err != nil {
 		return err
 	}
 	defer o.Close()
 
-	read := func(member string, data io.Reader) error {
-		guid := strings.TrimSuffix(member, ".eml")
-		if !wanted(guid) {
-			return nil
-		}
-		switch err := into.receive(guid, data); {
-		case errors.Is(err, errMismatch):
-			return corrupt(name, err)
-		case err != nil:
-			return err
-		}
-		return each(guid)
-	}
-
 	if isLarge(name) {
-		return read(only, o)
+		err = each(check(only, o))
+	} else {
+		err = o.members(func(member string, data io.Reader) error {
+			return each(check(strings.TrimSuffix(member, ".eml"), data))
+		})
 	}
-	return o.members(read)
+	if errors.Is(err, errMismatch) {
+		return corrupt(name, err)
+	}
+	return err
 }
 
 func isLarge(name string) bool { return strings.HasPrefix(name, largeDir) }

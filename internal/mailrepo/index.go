@@ -123,14 +123,12 @@ func (r *Repository) OpenIndex(ctx context.Context, e Entry) (*Index, error) {
 }
 
 func (x *Index) read(o *objectReader) error {
-	members, buffer := map[string]*io.SectionReader{}, make([]byte, copyBuffer)
-	err := o.members(func(name string, data io.Reader) error {
+	members := map[string]*io.SectionReader{}
+	err := o.members(func(name string, data io.Reader) (err error) {
 		if name == accountMember {
 			return o.explain(json.NewDecoder(data).Decode(&x.Account))
 		}
-		start := x.members.Size()
-		size, err := io.CopyBuffer(&x.members, data, buffer)
-		members[name] = x.members.Section(start, size)
+		members[name], err = x.members.Append(func(w io.Writer) error { return spool.Copy(w, data) })
 		return err
 	})
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"murder/internal/objstore"
+	"murder/internal/spool"
 )
 
 // ErrCorrupt means that an object is absent, or is not what was written. Other errors of the store may be temporary.
@@ -44,9 +45,18 @@ func corrupt(name string, cause error) error {
 	return &StoreError{name, fmt.Errorf("%w: %w", ErrCorrupt, cause)}
 }
 
+// splitFault separates a corrupt object from any other error.
+func splitFault(err error) (*StoreError, error) {
+	if fault, ok := errors.AsType[*StoreError](err); ok && errors.Is(err, ErrCorrupt) {
+		return fault, nil
+	}
+	return nil, err
+}
+
 // encoding suits mail, most of which is base64 without repetitions. Entropy coding takes a quarter off that, but by default
-// the library skips it for such blocks.
-var encoding = []zstd.EOption{zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true)}
+// the library skips it for such blocks. The default window would triple each encoder's memory, and save 0.2% of the space.
+var encoding = []zstd.EOption{zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
+	zstd.WithWindowSize(1 << 20)}
 
 // Only invalid options make these constructors fail.
 var (
@@ -54,7 +64,7 @@ var (
 	decoders = sync.Pool{New: func() any { z, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)); return z }}
 )
 
-// objectWriter compresses and encrypts. Either commit or abort it.
+// objectWriter compresses and encrypts. Either commit it, or abort its file.
 type objectWriter struct {
 	name      string
 	file      objstore.Writer
@@ -85,7 +95,7 @@ func (w *objectWriter) Write(p []byte) (int, error) {
 }
 
 func (w *objectWriter) commit() error {
-	defer w.abort()
+	defer w.file.Abort()
 	err := cmp.Or(w.zstd.Close(), w.encrypted.Close(), w.buffer.Flush())
 	encoders.Put(w.zstd)
 
@@ -95,8 +105,6 @@ func (w *objectWriter) commit() error {
 	return storeError(w.name, err)
 }
 
-func (w *objectWriter) abort() { w.file.Abort() }
-
 // write stores what fill writes.
 func (r *Repository) write(ctx context.Context, name string, fill func(io.Writer) error) error {
 	w, err := r.create(ctx, name)
@@ -104,18 +112,17 @@ func (r *Repository) write(ctx context.Context, name string, fill func(io.Writer
 		return err
 	}
 	if err := fill(w); err != nil {
-		w.abort()
+		w.file.Abort()
 		return err
 	}
 	return w.commit()
 }
 
-func addMember(archive *tar.Writer, name string, at time.Time, data *io.SectionReader, buffer []byte) error {
+func addMember(archive *tar.Writer, name string, at time.Time, data *io.SectionReader) error {
 	if err := archive.WriteHeader(&tar.Header{Name: name, Size: data.Size(), Mode: 0o600, ModTime: at.Truncate(time.Second)}); err != nil {
 		return err
 	}
-	_, err := io.CopyBuffer(archive, io.NewSectionReader(data, 0, data.Size()), buffer)
-	return err
+	return spool.Copy(archive, io.NewSectionReader(data, 0, data.Size()))
 }
 
 // objectReader decrypts and decompresses. Its errors are StoreErrors.
@@ -203,11 +210,11 @@ func (o *objectReader) members(each func(name string, data io.Reader) error) err
 	}
 }
 
-func writeJSON[T Run | Health](ctx context.Context, r *Repository, name string, value *T) error {
+func (r *Repository) writeJSON(ctx context.Context, name string, value any) error {
 	return r.write(ctx, name, func(w io.Writer) error { return json.NewEncoder(w).Encode(value) })
 }
 
-func readJSON[T Run | Health](ctx context.Context, r *Repository, name string, value *T) error {
+func (r *Repository) readJSON(ctx context.Context, name string, value any) error {
 	o, err := r.open(ctx, name)
 	if err != nil {
 		return err
@@ -215,8 +222,5 @@ func readJSON[T Run | Health](ctx context.Context, r *Repository, name string, v
 	defer o.Close()
 
 	text, err := io.ReadAll(o)
-	if err != nil {
-		return err
-	}
-	return o.explain(json.Unmarshal(text, value))
+	return o.explain(cmp.Or(err, json.Unmarshal(text, value)))
 }

@@ -209,7 +209,11 @@ func TestRowRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := row{rapid.Uint32().Draw(t, "uid"), rapid.Uint64().Draw(t, "modseq"), rapid.Int64().Draw(t, "date"), rapid.Int64().Draw(t, "size"),
 			guidOf(""), noObject, rapid.StringMatching(`[ -~]*`).Draw(t, "flags")}
-		line := strings.TrimSuffix(string(want.appendTo(nil)), "\n")
+		var text strings.Builder
+		if err := want.write(&text); err != nil {
+			t.Fatal(err)
+		}
+		line := strings.TrimSuffix(text.String(), "\n")
 		if got, err := parseRow(line); got != want || err != nil {
 			t.Fatalf("got %+v, %v", got, err)
 		}

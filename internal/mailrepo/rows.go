@@ -38,14 +38,9 @@ func (r row) revived() row {
 	return r
 }
 
-func (r row) appendTo(line []byte) []byte {
-	line = append(strconv.AppendUint(line, uint64(r.uid), 10), '\t')
-	line = append(strconv.AppendUint(line, r.modSeq, 10), '\t')
-	line = append(strconv.AppendInt(line, r.date, 10), '\t')
-	line = append(strconv.AppendInt(line, r.size, 10), '\t')
-	line = append(append(line, r.guid...), '\t')
-	line = append(append(line, r.object...), '\t')
-	return append(append(line, r.flags...), '\n')
+func (r row) write(w io.Writer) error {
+	_, err := fmt.Fprintf(w, "%d\t%d\t%d\t%d\t%s\t%s\t%s\n", r.uid, r.modSeq, r.date, r.size, r.guid, r.object, r.flags)
+	return err
 }
 
 func parseRow(line string) (row, error) {

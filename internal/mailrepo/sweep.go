@@ -3,7 +3,6 @@ package mailrepo
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"path"
@@ -27,14 +26,14 @@ const (
 )
 
 type sweep struct {
-	r *Repository
-
-	mu      sync.Mutex
+	r       *Repository
 	objects spool.Table
-	faults  []Fault
+
+	mu     sync.Mutex
+	faults []Fault
 	// doubtful are the directories of the accounts with an unreadable index, and doubt is the first such error.
 	doubtful map[string]bool
-	doubt    error
+	doubt    *StoreError
 }
 
 // Sweep deletes the expired runs, and the objects that no other run needs. It reports absent objects of the latest run as faults.
@@ -119,22 +118,21 @@ func (s *sweep) markAll(ctx context.Context, kept []time.Time, now time.Time) er
 
 // mark marks all that an entry needs. Only the latest entries get faults, because a run can repair no others.
 func (s *sweep) mark(ctx context.Context, e Entry, latest bool) error {
-	s.mu.Lock()
-	done := e.Index == "" || s.objects.Get(e.Index) == needed
-	s.mu.Unlock()
-	if done {
+	if e.Index == "" || s.objects.Get(e.Index) == needed {
 		return nil
 	}
 	account, err := s.r.readAccount(ctx, e.Index)
+	fault, err := splitFault(err)
+	if err != nil {
+		return err
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var faults []Fault
-	if fault, ok := errors.AsType[*StoreError](err); ok && errors.Is(err, ErrCorrupt) {
-		s.doubtful[path.Dir(e.Index)], s.doubt = true, cmp.Or(s.doubt, err)
+	if fault != nil {
+		s.doubtful[path.Dir(e.Index)], s.doubt = true, cmp.Or(s.doubt, fault)
 		faults = append(faults, faultOf(e, fault))
-	} else if err != nil {
-		return err
 	}
 
 	s.objects.Set(e.Index, needed)

@@ -47,7 +47,7 @@ type Update struct {
 	objectOf spool.Table // by GUID, the place in objects, from 1
 	lists    spool.Buffer
 	dumps    spool.Buffer
-	message  *receiver
+	message  spool.Buffer
 
 	pack     *objectWriter
 	archive  *tar.Writer
@@ -58,7 +58,7 @@ type Update struct {
 // Update begins a backup that reuses the messages of the previous one, except those in corrupt objects. If previous names no
 // index, it continues from any that an interrupted run has left.
 func (r *Repository) Update(ctx context.Context, previous Entry, at time.Time, corrupt func(object string) bool) (*Update, error) {
-	u := &Update{r: r, id: previous.ID, at: at, corrupt: corrupt, message: r.newReceiver(),
+	u := &Update{r: r, id: previous.ID, at: at, corrupt: corrupt, message: spool.Buffer{Dir: r.TempDir},
 		objectOf: spool.Table{Dir: r.TempDir}, lists: spool.Buffer{Dir: r.TempDir}, dumps: spool.Buffer{Dir: r.TempDir}}
 	u.commits.SetLimit(uploads)
 
@@ -124,26 +124,24 @@ func (u *Update) slot(guid string) uint32 {
 }
 
 // List takes the output of cyrusadmin.Client.Dump from a function.
-func (u *Update) List(stamp string, dump func(io.Writer) error) (Folder, error) {
-	start := u.dumps.Size()
-	if err := dump(&u.dumps); err != nil {
+func (u *Update) List(stamp string, dump func(io.Writer) error) (f Folder, err error) {
+	if f.dump, err = u.dumps.Append(dump); err != nil {
 		return Folder{}, err
 	}
-	f := Folder{Stamp: stamp, dump: u.dumps.Section(start, u.dumps.Size()-start)}
 	reader, err := f.reader()
 	if err != nil {
 		return Folder{}, err
 	}
 
-	f.Name, f.Identity = reader.Folder.Name, reader.Folder.Identity()
-	f.rows, err = u.writeRows(func(add func(row) error) error {
+	f.Name, f.Identity, f.Stamp = reader.Folder.Name, reader.Folder.Identity(), stamp
+	f.rows, err = u.lists.Append(func(w io.Writer) error {
 		for {
 			r, err := reader.Next()
 			if r.UID == 0 {
 				return err
 			}
 			flags := strings.Join(strings.Fields(strings.Join(r.Flags, " ")), " ") // without any line end
-			if err := add(row{r.UID, r.ModSeq, r.Date().Unix(), int64(r.Size), r.GUID, noObject, flags}); err != nil {
+			if err := (row{r.UID, r.ModSeq, r.Date().Unix(), int64(r.Size), r.GUID, noObject, flags}).write(w); err != nil {
 				return err
 			}
 		}
@@ -151,15 +149,15 @@ func (u *Update) List(stamp string, dump func(io.Writer) error) (Folder, error) 
 	return f, err
 }
 
-func (u *Update) writeRows(produce func(add func(row) error) error) (*io.SectionReader, error) {
-	start := u.lists.Size()
-	var line []byte
-	err := produce(func(r row) error {
-		line = r.appendTo(line[:0])
-		_, err := u.lists.Write(line)
-		return err
+// rewrite replaces a folder's rows with changed ones.
+func (u *Update) rewrite(f *Folder, change func(*row)) (err error) {
+	f.rows, err = u.lists.Append(func(w io.Writer) error {
+		return f.eachRow(func(r row) error {
+			change(&r)
+			return r.write(w)
+		})
 	})
-	return u.lists.Section(start, u.lists.Size()-start), err
+	return err
 }
 
 // Missing calls fetch with batches of a folder's messages that are not stored, with only their UID and GUID. fetch should Add them.
@@ -198,7 +196,7 @@ func (u *Update) Missing(f Folder, fetch func([]cyrusadmin.Record) error) error 
 
 // Add stores a message, unless it is stored already or does not match its GUID.
 func (u *Update) Add(ctx context.Context, guid string, file io.Reader) error {
-	switch err := u.message.receive(guid, file); {
+	switch err := u.message.Load(check(guid, file)); {
 	case errors.Is(err, errMismatch) || err == nil && u.slot(guid) != 0:
 		return nil
 	case err != nil:
@@ -213,7 +211,7 @@ func (u *Update) Add(ctx context.Context, guid string, file io.Reader) error {
 // another account's message, and the name does not reveal the content.
 func (u *Update) addLarge(ctx context.Context, guid string) error {
 	mac := u.r.key.mac("large")
-	if _, err := io.CopyBuffer(mac, u.message.Reader(), u.message.scratch); err != nil {
+	if err := spool.Copy(mac, u.message.Reader()); err != nil {
 		return err
 	}
 	sum := hex.EncodeToString(mac.Sum(nil))
@@ -228,8 +226,8 @@ func (u *Update) addLarge(ctx context.Context, guid string) error {
 		if err != nil {
 			return err
 		}
-		if _, err := io.CopyBuffer(w, u.message.Reader(), u.message.scratch); err != nil {
-			w.abort()
+		if err := spool.Copy(w, u.message.Reader()); err != nil {
+			w.file.Abort()
 			return err
 		}
 		u.commits.Go(w.commit)
@@ -249,7 +247,7 @@ func (u *Update) addToPack(ctx context.Context, guid string) (err error) {
 		u.archive, u.packSlot = tar.NewWriter(u.pack), u.addObject(Object{Name: name})
 	}
 
-	if err := addMember(u.archive, guid+".eml", u.at, u.message.Reader(), u.message.scratch); err != nil {
+	if err := addMember(u.archive, guid+".eml", u.at, u.message.Reader()); err != nil {
 		return err
 	}
 	u.objectOf.Set(guid, u.packSlot)
@@ -288,15 +286,12 @@ func (u *Update) Revive(folders []Folder, since func(Folder) uint64) error {
 	})
 
 	for i := 0; i < len(folders) && err == nil; i++ {
-		f, after := folders[i], since(folders[i])
-		folders[i].rows, err = u.writeRows(func(add func(row) error) error {
-			return f.eachRow(func(r row) error {
-				if r.modSeq > after && present.Get(r.guid) == 0 {
-					r, folders[i].Stamp = r.revived(), ""
-					present.Set(r.guid, 1)
-				}
-				return add(r)
-			})
+		f, after := &folders[i], since(folders[i])
+		err = u.rewrite(f, func(r *row) {
+			if r.modSeq > after && present.Get(r.guid) == 0 {
+				*r, f.Stamp = r.revived(), ""
+				present.Set(r.guid, 1)
+			}
 		})
 	}
 	return cmp.Or(err, present.Err())
@@ -305,7 +300,7 @@ func (u *Update) Revive(folders []Folder, since func(Folder) uint64) error {
 // Close discards what has not been committed.
 func (u *Update) Close() {
 	if u.pack != nil {
-		u.pack.abort()
+		u.pack.file.Abort()
 	}
 	_ = u.commits.Wait() // nothing names those objects
 	if u.old != nil {

@@ -11,7 +11,11 @@ import (
 	"murder/internal/spool"
 )
 
-const healthName = "health.json.zst.age"
+const (
+	healthName = "health.json.zst.age"
+	// verifiers is how many objects are read back at once.
+	verifiers = 4
+)
 
 // Fault is a corrupt or absent object that an account's backup needs.
 type Fault struct {
@@ -34,7 +38,7 @@ type Health struct {
 
 // Health returns the zero value if nothing has been recorded, or if the record is corrupt.
 func (r *Repository) Health(ctx context.Context) (h Health, _ error) {
-	err := readJSON(ctx, r, healthName, &h)
+	err := r.readJSON(ctx, healthName, &h)
 	if errors.Is(err, ErrCorrupt) {
 		return Health{}, nil
 	}
@@ -50,7 +54,7 @@ func (r *Repository) changeHealth(ctx context.Context, change func(*Health)) err
 	}
 
 	change(&h)
-	return writeJSON(ctx, r, healthName, &h)
+	return r.writeJSON(ctx, healthName, &h)
 }
 
 func (h *Health) add(faults []Fault) {
@@ -101,15 +105,15 @@ func (r *Repository) verify(ctx context.Context, e Entry, intact *spool.Table) (
 		return nil, nil
 	}
 	x, err := r.OpenIndex(ctx, e)
-	if fault, ok := errors.AsType[*StoreError](err); ok && errors.Is(err, ErrCorrupt) {
+	if fault, err := splitFault(err); fault != nil {
 		return []*StoreError{fault}, nil
 	} else if err != nil {
 		return nil, err
 	}
 	defer x.Close()
 
-	faults, err := x.files(ctx, func(r row) bool { return !isLarge(r.object) || intact.Get(r.object) == 0 },
-		func(string, *io.SectionReader) error { return nil })
+	faults, err := x.files(ctx, verifiers, func(r row) bool { return !isLarge(r.object) || intact.Get(r.object) == 0 },
+		func(m checked) error { return spool.Copy(io.Discard, m) })
 	for _, o := range x.Objects {
 		if isLarge(o.Name) {
 			intact.Set(o.Name, 1)

@@ -93,7 +93,7 @@ func (a *account) readFolders(ctx context.Context) (s snapshot, err error) {
 // claim returns the account's previous entry, or one with only an ID that no other account uses. Cyrus can give two users the
 // same identity (cyrusadmin.Client.FreeSpace), and an erased ID stays hidden.
 func (a *account) claim(ctx context.Context, identity string) (mailrepo.Entry, error) {
-	if e, _ := a.previous.byName(a.root); e.Identity == identity && a.tryClaim(e.ID, "") == a.root {
+	if e := a.previous.entries[a.root]; e.Identity == identity && a.tryClaim(e.ID, "") == a.root {
 		return e, nil
 	}
 

@@ -15,8 +15,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"murder/internal/cyrussync"
 	"murder/internal/mailrepo"
 	"murder/internal/mbox"
@@ -75,6 +73,7 @@ type Progress struct {
 
 type run struct {
 	Job
+	abort    context.CancelCauseFunc
 	began    time.Time
 	previous ledger
 	erased   map[string]bool
@@ -92,7 +91,9 @@ type run struct {
 
 // Run backs up the accounts. It fails only if the repository does, or if ctx ends: an unreadable account has that in its entry.
 func (j Job) Run(ctx context.Context) (*mailrepo.Run, Progress, error) {
-	r := &run{Job: j, corrupt: map[string]bool{}, faulty: map[string]bool{}, faults: map[mailrepo.Fault]bool{}, saved: newLedger(nil),
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	r := &run{Job: j, abort: abort, corrupt: map[string]bool{}, faulty: map[string]bool{}, faults: map[mailrepo.Fault]bool{}, saved: newLedger(nil),
 		failures: map[mbox.Name]string{}, claimed: map[string]mbox.Name{}, recorded: j.Now()}
 	if err := r.prepare(ctx); err != nil {
 		return nil, r.progress, err
@@ -102,16 +103,24 @@ func (j Job) Run(ctx context.Context) (*mailrepo.Run, Progress, error) {
 		if pass == passes && len(r.failures) > 0 {
 			sleep.For(ctx, movePause)
 		}
-		if err := r.pass(ctx); err != nil {
-			return nil, r.progress, err
+		r.pass(ctx)
+		if ctx.Err() != nil {
+			return nil, r.progress, context.Cause(ctx)
 		}
 	}
 
 	result, err := r.record(ctx, j.Now())
-	if err == nil && len(r.faults) > 0 {
-		err = j.Repository.Resolve(ctx, r.isResolved(result))
+	if err != nil || len(r.faults) == 0 {
+		return result, r.progress, err
 	}
-	return result, r.progress, err
+
+	// A fault ends when its account has a new backup, or has left the repository's runs.
+	listed := newLedger(result.Accounts)
+	return result, r.progress, j.Repository.Resolve(ctx, func(f mailrepo.Fault) bool {
+		_, saved := r.saved.byID(f.ID)
+		_, remains := listed.byID(f.ID)
+		return r.faults[f] && (saved || !remains)
+	})
 }
 
 func (r *run) prepare(ctx context.Context) error {
@@ -147,38 +156,33 @@ func (r *run) prepare(ctx context.Context) error {
 	return err
 }
 
-// isResolved selects the faults of accounts that have a new backup, or have left the repository's runs.
-func (r *run) isResolved(result *mailrepo.Run) func(mailrepo.Fault) bool {
-	listed := newLedger(result.Accounts)
-	return func(f mailrepo.Fault) bool {
-		_, saved := r.saved.byID(f.ID)
-		_, remains := listed.byID(f.ID)
-		return r.faults[f] && (saved || !remains)
-	}
+// Selects reports whether an account is within the limits of Backend and Name.
+func (j Job) Selects(root mbox.Name, at mbox.Server) bool {
+	return cmp.Or(j.Name, root) == root && cmp.Or(j.Backend, at) == at
 }
 
-func (r *run) selects(root mbox.Name, at mbox.Server) bool {
-	return r.Covers(at) && cmp.Or(r.Name, root) == root && cmp.Or(r.Backend, at) == at
-}
-
-func (r *run) pass(ctx context.Context) error {
+func (r *run) pass(ctx context.Context) {
 	_ = r.Map.Barrier(ctx) // without a quorum, the local map is the best that there is
 	due := map[mbox.Server][]mbox.Name{}
 	r.progress.Done = len(r.saved.entries)
 	r.progress.Accounts = r.progress.Done
 	for root, at := range r.Map.Accounts {
-		if _, done := r.saved.byName(root); !done && r.selects(root, at) {
+		if _, done := r.saved.entries[root]; !done && r.Covers(at) && r.Selects(root, at) {
 			due[at] = append(due[at], root)
 			r.progress.Accounts++
 		}
 	}
 
-	backends, ctx := errgroup.WithContext(ctx)
-	backends.SetLimit(backendsAtOnce)
+	var backends sync.WaitGroup
+	slots := make(chan struct{}, backendsAtOnce)
 	for _, server := range slices.Sorted(maps.Keys(due)) {
-		backends.Go(func() error { return (&source{run: r, server: server}).saveAll(ctx, due[server]) })
+		slots <- struct{}{}
+		backends.Go(func() {
+			(&source{run: r, server: server}).saveAll(ctx, due[server])
+			<-slots
+		})
 	}
-	return backends.Wait()
+	backends.Wait()
 }
 
 func (r *run) count(change func(*Progress)) {
@@ -190,10 +194,11 @@ func (r *run) count(change func(*Progress)) {
 	}
 }
 
-// finish takes the result for one account. It returns an error only if that ends the run.
-func (r *run) finish(ctx context.Context, root mbox.Name, e mailrepo.Entry, err error) error {
+// finish takes the result for one account. A failure of the repository aborts the run.
+func (r *run) finish(ctx context.Context, root mbox.Name, e mailrepo.Entry, err error) {
 	if _, fatal := errors.AsType[*mailrepo.StoreError](err); fatal || ctx.Err() != nil {
-		return cmp.Or(context.Cause(ctx), err)
+		r.abort(err)
+		return
 	}
 	r.count(func(p *Progress) { p.Done++ })
 
@@ -201,17 +206,17 @@ func (r *run) finish(ctx context.Context, root mbox.Name, e mailrepo.Entry, err 
 	defer r.mu.Unlock()
 	if err != nil {
 		r.failures[root] = err.Error()
-		return nil
+		return
 	}
 	delete(r.failures, root)
 	r.saved.add(e)
 
-	if r.Now().Sub(r.recorded) < checkpointEvery {
-		return nil
+	if r.Now().Sub(r.recorded) >= checkpointEvery {
+		r.recorded = r.Now()
+		if _, err := r.record(ctx, time.Time{}); err != nil {
+			r.abort(err)
+		}
 	}
-	r.recorded = r.Now()
-	_, err = r.record(ctx, time.Time{})
-	return err
 }
 
 // record stores the run as far as it has come.

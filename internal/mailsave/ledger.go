@@ -3,6 +3,7 @@ package mailsave
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 
 	"murder/internal/mailrepo"
@@ -11,62 +12,41 @@ import (
 
 // ledger finds the entries of a run. An ID has at most one.
 type ledger struct {
-	entries []mailrepo.Entry
-	names   map[mbox.Name]int
-	ids     map[string]int
+	entries map[mbox.Name]mailrepo.Entry
+	names   map[string]mbox.Name // by ID
 }
 
 func newLedger(entries []mailrepo.Entry) ledger {
-	l := ledger{names: map[mbox.Name]int{}, ids: map[string]int{}}
+	l := ledger{map[mbox.Name]mailrepo.Entry{}, map[string]mbox.Name{}}
 	for _, e := range entries {
 		l.add(e)
 	}
 	return l
 }
 
-func (l *ledger) add(e mailrepo.Entry) {
-	i, renamed := l.ids[e.ID]
-	if renamed {
-		l.entries[i] = e
-	} else {
-		i, l.entries = len(l.entries), append(l.entries, e)
+func (l ledger) add(e mailrepo.Entry) {
+	if former, renamed := l.byID(e.ID); renamed {
+		delete(l.entries, former.Name)
 	}
-
-	l.names[e.Name] = i
-	if e.ID != "" {
-		l.ids[e.ID] = i
-	}
-}
-
-func (l ledger) byName(name mbox.Name) (mailrepo.Entry, bool) {
-	if i, found := l.names[name]; found && l.entries[i].Name == name {
-		return l.entries[i], true
-	}
-	return mailrepo.Entry{}, false
+	l.entries[e.Name], l.names[e.ID] = e, e.Name
 }
 
 func (l ledger) byID(id string) (mailrepo.Entry, bool) {
-	if i, found := l.ids[id]; found {
-		return l.entries[i], true
+	if e := l.entries[l.names[id]]; id != "" && e.ID == id {
+		return e, true
 	}
 	return mailrepo.Entry{}, false
 }
 
 // merge returns the entries of a run: the new ones, and for every other account its previous one.
 func merge(accounts iter.Seq2[mbox.Name, mbox.Server], previous, saved ledger, failures map[mbox.Name]string) []mailrepo.Entry {
-	result := newLedger(saved.entries)
-	isListed := func(e mailrepo.Entry) bool {
-		_, found := result.byID(e.ID)
-		return found
-	}
-
-	unsaved := false
+	result, unsaved := ledger{maps.Clone(saved.entries), maps.Clone(saved.names)}, false
 	for root, at := range accounts {
-		if _, done := result.byName(root); done {
+		if _, done := result.entries[root]; done {
 			continue
 		}
-		e, _ := previous.byName(root)
-		if isListed(e) { // it has been renamed, and the name reused
+		e := previous.entries[root]
+		if _, listed := result.byID(e.ID); listed { // it has been renamed, and the name reused
 			e = mailrepo.Entry{}
 		}
 		e.Name, e.Backend, e.Failure = root, at, cmp.Or(failures[root], e.Failure)
@@ -76,11 +56,10 @@ func merge(accounts iter.Seq2[mbox.Name, mbox.Server], previous, saved ledger, f
 
 	// An account that cannot be read may be one of those whose names have gone.
 	for _, e := range previous.entries {
-		if _, taken := result.byName(e.Name); unsaved && !taken && e.Index != "" && !isListed(e) {
+		_, listed := result.byID(e.ID)
+		if _, taken := result.entries[e.Name]; unsaved && !taken && !listed && e.Index != "" {
 			result.add(e)
 		}
 	}
-
-	slices.SortFunc(result.entries, func(a, b mailrepo.Entry) int { return cmp.Compare(a.Name, b.Name) })
-	return result.entries
+	return slices.SortedFunc(maps.Values(result.entries), func(a, b mailrepo.Entry) int { return cmp.Compare(a.Name, b.Name) })
 }

@@ -61,18 +61,14 @@ type seenCache struct {
 
 // seenIn returns the other readers' states of some folders.
 func (s *source) seenIn(ctx context.Context, c *cyrusadmin.Client, folders []cyrusadmin.Folder) (list []mailrepo.Seen, _ error) {
-	readers, everyone := cyrussync.Readers(folders)
-	if len(readers) == 0 && !everyone {
+	named, everyone := cyrussync.Readers(folders)
+	if len(named) == 0 && !everyone {
 		return nil, nil
 	}
 
-	cache := &s.seen
+	cache, readers := &s.seen, slices.Clone(named)
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
-	if cache.asked == nil {
-		cache.asked, cache.states = map[mbox.UserID]bool{}, map[string][]mailrepo.Seen{}
-	}
-
 	if everyone && !cache.everyone {
 		for root := range s.Map.Accounts {
 			if user, ok := c.Namespace().Owner(root); ok {
@@ -99,7 +95,6 @@ func (s *source) seenIn(ctx context.Context, c *cyrusadmin.Client, folders []cyr
 	cache.everyone = cache.everyone || everyone
 
 	// Which of the others have been asked depends on the order of the accounts.
-	named, _ := cyrussync.Readers(folders)
 	for _, f := range folders {
 		list = append(list, cache.states[f.UniqueID]...)
 	}

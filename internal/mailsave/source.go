@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mailrepo"
@@ -16,7 +14,9 @@ import (
 )
 
 const (
-	connections = 2
+	// connections overlap the waits of Cyrus, which reads one file at a time, and rewrites its proc file twice for each command
+	// (imapd.c, cmdloop).
+	connections = 4
 	// maxFailures in a row make a connection give up, so that a hung backend does not cost a timeout for each account.
 	maxFailures = 3
 )
@@ -26,6 +26,8 @@ type source struct {
 	*run
 	server mbox.Server
 
+	surveyed  sync.Once
+	surveyErr error
 	// unmapped are the names that only the backend has, by root, such as some calendars and #sieve.
 	unmapped    map[mbox.Name][]mbox.Name
 	annotations map[mbox.UserID][]cyrusadmin.Annotation
@@ -35,44 +37,61 @@ type source struct {
 	due    time.Time // when the bytes so far may have been read
 }
 
-// saveAll fails only if that ends the run.
-func (s *source) saveAll(ctx context.Context, roots []mbox.Name) error {
+// saveAll gives each account a result.
+func (s *source) saveAll(ctx context.Context, roots []mbox.Name) {
 	queue := make(chan mbox.Name, len(roots))
 	for _, root := range roots {
 		queue <- root
 	}
 	close(queue)
 
-	c, err := s.Dialer.Dial(ctx, s.server)
-	if err == nil {
-		if err = s.survey(ctx, c); err != nil {
-			c.Close()
+	var workers sync.WaitGroup
+	stopped := make([]error, min(connections, len(roots)))
+	for i := range stopped {
+		workers.Go(func() { stopped[i] = s.work(ctx, queue) })
+	}
+	workers.Wait()
+
+	for root := range queue {
+		s.finish(ctx, root, mailrepo.Entry{}, fmt.Errorf("reading %s: %w", s.server, stopped[0]))
+	}
+}
+
+// work saves accounts over one connection at a time. An error is why it has left some in the queue.
+func (s *source) work(ctx context.Context, queue <-chan mbox.Name) error {
+	for failures := 1; ; failures++ {
+		c, err := s.Dialer.Dial(ctx, s.server)
+		if err != nil {
+			return err
+		}
+		responded, err := s.session(ctx, c, queue)
+		c.Close()
+
+		if responded {
+			failures = 1
+		}
+		if err == nil || failures == maxFailures || s.surveyErr != nil {
+			return err
 		}
 	}
+}
 
-	if err == nil {
-		workers, ctx := errgroup.WithContext(ctx)
-		stopped := make([]error, min(connections, len(roots)))
-		for i := range stopped {
-			first := c
-			workers.Go(func() (fatal error) {
-				stopped[i], fatal = s.work(ctx, first, queue)
-				return fatal
-			})
-			c = nil
-		}
-		if fatal := workers.Wait(); fatal != nil {
-			return fatal
-		}
-		err = stopped[0]
+// session saves accounts until the queue is empty or the connection fails.
+func (s *source) session(ctx context.Context, c *cyrusadmin.Client, queue <-chan mbox.Name) (responded bool, _ error) {
+	s.surveyed.Do(func() { s.surveyErr = s.survey(ctx, c) })
+	if s.surveyErr != nil {
+		return false, s.surveyErr
 	}
 
 	for root := range queue {
-		if fatal := s.finish(ctx, root, mailrepo.Entry{}, fmt.Errorf("reading %s: %w", s.server, err)); fatal != nil {
-			return fatal
+		e, err := (&account{source: s, c: c, root: root}).save(ctx)
+		s.finish(ctx, root, e, err)
+		if err != nil && !cyrussync.IsRefusal(err) {
+			return responded, err
 		}
+		responded = true
 	}
-	return nil
+	return responded, nil
 }
 
 // survey reads what would cost the size of the backend for each user (Cyrus: mboxlist.c, mboxlist_do_find).
@@ -82,7 +101,7 @@ func (s *source) survey(ctx context.Context, c *cyrusadmin.Client) error {
 		return err
 	}
 
-	s.unmapped = map[mbox.Name][]mbox.Name{}
+	s.unmapped, s.seen.asked, s.seen.states = map[mbox.Name][]mbox.Name{}, map[mbox.UserID]bool{}, map[string][]mailrepo.Seen{}
 	err = c.IDsAndValidity(ctx, func(ext mbox.Extern, _ string, _ uint32) {
 		for _, name := range naming.Internal(ext) {
 			if root, at := s.Map.Place(name); at != s.server && name != root {
@@ -96,41 +115,6 @@ func (s *source) survey(ctx context.Context, c *cyrusadmin.Client) error {
 
 	s.annotations, err = c.ServerAnnotations(ctx)
 	return err
-}
-
-// work saves accounts over one connection, which may be nil at first. stopped is why it has left some in the queue.
-func (s *source) work(ctx context.Context, c *cyrusadmin.Client, queue <-chan mbox.Name) (stopped, fatal error) {
-	defer func() {
-		if c != nil {
-			c.Close()
-		}
-	}()
-
-	for failures := 0; failures < maxFailures; {
-		if c == nil {
-			if c, stopped = s.Dialer.Dial(ctx, s.server); stopped != nil {
-				return stopped, nil
-			}
-		}
-		root, more := <-queue
-		if !more {
-			return nil, nil
-		}
-
-		e, err := (&account{source: s, c: c, root: root}).save(ctx)
-		if fatal := s.finish(ctx, root, e, err); fatal != nil {
-			return nil, fatal
-		}
-
-		if err == nil || cyrussync.IsRefusal(err) {
-			failures = 0
-			continue
-		}
-		c.Close()
-		c, stopped = nil, err
-		failures++
-	}
-	return stopped, nil
 }
 
 // pace waits until some more bytes fit the rate.
@@ -147,8 +131,5 @@ func (s *source) pace(ctx context.Context, bytes int64) error {
 	wait := time.Until(s.due)
 	s.paceMu.Unlock()
 
-	if wait <= 0 {
-		return nil
-	}
 	return sleep.OrError(ctx, wait)
 }

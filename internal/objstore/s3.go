@@ -6,10 +6,8 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -137,10 +135,7 @@ func (b *bucket) Exists(ctx context.Context, name string) (bool, error) {
 		}
 		return err
 	})
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	return err == nil, err
+	return err == nil, ignoreAbsent(err)
 }
 
 func (b *bucket) List(ctx context.Context, prefix string, each func(name string) error) error {
@@ -187,11 +182,7 @@ func (b *bucket) page(ctx context.Context, prefix, after string) (keys []string,
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	err := b.retry(ctx, "delete", name, func() error {
+	return ignoreAbsent(b.retry(ctx, "delete", name, func() error {
 		return b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
-	})
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
+	}))
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"murder/internal/imapwire"
 )
 
 const (
@@ -85,15 +87,32 @@ func (b *Buffer) Section(offset, size int64) *io.SectionReader {
 	return io.NewSectionReader(b, offset, size)
 }
 
+// Append returns the section that fill writes.
+func (b *Buffer) Append(fill func(io.Writer) error) (*io.SectionReader, error) {
+	start := b.Size()
+	err := fill(b)
+	return b.Section(start, b.Size()-start), err
+}
+
 // Reader reads all that has been written.
 func (b *Buffer) Reader() *io.SectionReader { return b.Section(0, b.Size()) }
 
 // Reset empties the buffer, and keeps its memory and its file.
 func (b *Buffer) Reset() { b.flushed, b.tail = 0, b.tail[:0] }
 
-// Close releases the file.
-func (b *Buffer) Close() {
-	if b.file != nil {
-		b.file.Close()
-	}
+// Load replaces the contents.
+func (b *Buffer) Load(r io.Reader) error {
+	b.Reset()
+	return Copy(b, r)
 }
+
+// Copy is io.Copy without an allocation.
+func Copy(w io.Writer, r io.Reader) error {
+	chunk := imapwire.GetChunk()
+	defer imapwire.PutChunk(chunk)
+	_, err := io.CopyBuffer(w, r, chunk[:])
+	return err
+}
+
+// Close releases the file, if there is one.
+func (b *Buffer) Close() { b.file.Close() }

@@ -9,6 +9,7 @@ import (
 	"hash/maphash"
 	"io"
 	"os"
+	"sync"
 )
 
 const (
@@ -22,10 +23,12 @@ const (
 // digest stands for a key, so that all have one size. The zero digest marks a free slot.
 type digest [digestSize]byte
 
-// Table maps strings to numbers. After an I/O error it loses keys, so check Err before you act on an absent one. Close it after use.
+// Table maps strings to numbers, and is safe for concurrent use. After an I/O error it loses keys, so check Err before you act on an
+// absent one. Close it after use.
 type Table struct {
 	Dir string // for the file; "" is the system's default
 
+	mu     sync.Mutex
 	memory map[digest]uint32
 	// file is a hash table with linear probing, for the keys that came after memory was full.
 	file        *os.File
@@ -42,6 +45,8 @@ func digestOf(key string) digest {
 
 // Get returns a key's value, or 0.
 func (t *Table) Get(key string) uint32 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	d := digestOf(key)
 	value, found := t.memory[d]
 	if !found && t.file != nil {
@@ -52,6 +57,8 @@ func (t *Table) Get(key string) uint32 {
 
 // Set stores a key's value.
 func (t *Table) Set(key string, value uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if t.memory == nil {
 		t.memory = map[digest]uint32{}
 	}
@@ -118,15 +125,13 @@ func (t *Table) grow() {
 
 // Err returns the first error.
 func (t *Table) Err() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if t.err != nil {
 		return fmt.Errorf("using a temporary file: %w", t.err)
 	}
 	return nil
 }
 
-// Close releases the file.
-func (t *Table) Close() {
-	if t.file != nil {
-		t.file.Close()
-	}
-}
+// Close releases the file, if there is one.
+func (t *Table) Close() { t.file.Close() }

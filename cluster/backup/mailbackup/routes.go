@@ -28,7 +28,7 @@ var (
 	StartVerify = admin.Endpoint[Request, []Task]{Method: "POST", Path: "/v1/mail-backups/verify", Access: admin.AccessAdmin, ReadOnly: true,
 		Summary: "Start reading the mail backups back, on each backup node."}
 	GetTask = admin.Endpoint[admin.None, Task]{Method: "GET", Path: "/v1/mail-backups/tasks/{node}/{id}", Access: admin.AccessRead,
-		Summary: "Return the progress or result of a mail backup or verification."}
+		Summary: "Return the result of a mail backup or verification, or after half a second its progress."}
 	ListBackups = admin.Endpoint[admin.None, Listing]{Method: "GET", Path: "/v1/mail-backups", Access: admin.AccessRead, Timeout: 30 * time.Minute,
 		Summary: "List the runs of all backup nodes, the newest first.",
 		Query:   []admin.Param{{Name: "name", Summary: "list the backups of this user or shared mailbox instead"}}}
@@ -44,7 +44,7 @@ var (
 	callInit   = service.Method[InitRequest, InitResult]{Name: "mail-backup-init"}
 	callRun    = service.Method[Request, Task]{Name: "mail-backup-run"}
 	callVerify = service.Method[Request, Task]{Name: "mail-backup-verify"}
-	callTask   = service.Method[string, Task]{Name: "mail-backup-task"}
+	callTask   = service.Method[string, Task]{Name: "mail-backup-task", Waiting: true}
 	callList   = service.Method[string, []Backup]{Name: "mail-backup-list"}
 	callSaved  = service.Method[mbox.Name, admin.UserBackup]{Name: "mail-backup-saved"}
 )

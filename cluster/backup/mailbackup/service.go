@@ -7,6 +7,7 @@ package mailbackup
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -157,22 +158,14 @@ func (s *Service) listed(cfg config.MailBackup) (list []string) {
 
 // covers reports whether a backend is a repository's job. A pair counts as one backend, whichever server is active.
 func covers(v *fsm.View, all []admin.MailBackup, b admin.MailBackup, server mbox.Server) bool {
+	lists := func(b admin.MailBackup) bool {
+		return slices.ContainsFunc(b.Backends, func(name string) bool { return v.MoveEnd(mbox.Server(name)) == v.MoveEnd(server) })
+	}
 	if len(b.Backends) > 0 {
-		return lists(v, b, server)
+		return lists(b)
 	}
-	for _, other := range all {
-		if _, member := v.Node(other.Node); member && lists(v, other, server) {
-			return false
-		}
-	}
-	return true
-}
-
-func lists(v *fsm.View, b admin.MailBackup, server mbox.Server) bool {
-	for _, name := range b.Backends {
-		if v.MoveEnd(mbox.Server(name)) == v.MoveEnd(server) {
-			return true
-		}
-	}
-	return false
+	return !slices.ContainsFunc(all, func(other admin.MailBackup) bool {
+		_, member := v.Node(other.Node)
+		return member && lists(other)
+	})
 }

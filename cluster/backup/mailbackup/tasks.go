@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/peer/outcome"
@@ -18,6 +19,8 @@ const (
 	maxOpenTasks = 8
 	maxTasks     = 64 // with the finished ones, whose clients may still ask for the result
 	maxProblems  = 1000
+	// taskWait is how long a request for a task waits for its end.
+	taskWait = 500 * time.Millisecond
 )
 
 // Request limits a run or a verification.
@@ -45,6 +48,7 @@ type Task struct {
 	ProblemCount int       `json:"problem_count"` // also those that Problems omits
 
 	full bool // a run of all accounts
+	done chan struct{}
 }
 
 // Problem is mail that a run could not read, or a corrupt backup.
@@ -83,7 +87,7 @@ func (s *Service) start(full bool, work func(ctx context.Context, update func(fu
 		oldest := slices.IndexFunc(s.tasks, finished)
 		s.tasks = slices.Delete(s.tasks, oldest, oldest+1)
 	}
-	t := &Task{Node: s.host.ID, ID: rand.Text(), Step: "waiting", full: full}
+	t := &Task{Node: s.host.ID, ID: rand.Text(), Step: "waiting", full: full, done: make(chan struct{})}
 	s.tasks = append(s.tasks, t)
 
 	update := func(change func(*Task)) {
@@ -103,6 +107,7 @@ func (s *Service) start(full bool, work func(ctx context.Context, update func(fu
 
 		s.refresh(ctx) // first, so that the client finds the result in the status
 		update(func(t *Task) { t.Finished, t.Error = true, failure })
+		close(t.done)
 		s.Reload()
 	})
 	return *t, nil
@@ -110,13 +115,20 @@ func (s *Service) start(full bool, work func(ctx context.Context, update func(fu
 
 func (s *Service) task(_ context.Context, id string) (Task, error) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	i := slices.IndexFunc(s.tasks, func(t *Task) bool { return t.ID == id })
+	tasks := slices.Clone(s.tasks)
+	s.mu.Unlock()
+	i := slices.IndexFunc(tasks, func(t *Task) bool { return t.ID == id })
 	if i < 0 {
 		return Task{}, outcome.Refuse("%s does not know this task, and may have restarted: repeat the command", s.host.ID)
 	}
-	return *s.tasks[i], nil
+
+	select {
+	case <-tasks[i].done:
+	case <-time.After(taskWait):
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return *tasks[i], nil
 }
 
 // startRun takes the names as the map has them. A run of one account does not wait for a full one.
@@ -158,24 +170,23 @@ func (s *Service) startRun(_ context.Context, req Request) (Task, error) {
 func (s *Service) save(ctx context.Context, repo *mailrepo.Repository, req Request, update func(func(*Task))) error {
 	cfg, all := s.cfg.Settings(), s.records()
 	own := admin.MailBackup{Backends: s.listed(cfg)}
-	progress := func(p mailsave.Progress) {
+	job := mailsave.Job{Repository: repo, Map: accountMap{s}, Dialer: s.admin, Rate: int64(cfg.Rate), Now: s.host.Now,
+		Backend: mbox.Server(req.Backend), Name: mbox.Name(req.Name),
+		Covers: func(server mbox.Server) bool { return covers(s.host.State(), all, own, server) }}
+	job.Progress = func(p mailsave.Progress) {
 		update(func(t *Task) {
 			t.Step, t.Accounts, t.Done, t.Listed, t.Fetched, t.Bytes = "saving", p.Accounts, p.Done, p.Listed, p.Fetched, p.Bytes
 		})
 	}
-
-	run, total, err := mailsave.Job{Repository: repo, Map: accountMap{s}, Dialer: s.admin, Rate: int64(cfg.Rate), Now: s.host.Now,
-		Covers:  func(server mbox.Server) bool { return covers(s.host.State(), all, own, server) },
-		Backend: mbox.Server(req.Backend), Name: mbox.Name(req.Name), Progress: progress}.Run(ctx)
+	run, total, err := job.Run(ctx)
 	if err != nil {
 		return err
 	}
 
-	progress(total)
+	job.Progress(total)
 	update(func(t *Task) {
 		for _, e := range run.Accounts {
-			visited := (req.Name == "" || req.Name == string(e.Name)) && (req.Backend == "" || req.Backend == string(e.Backend))
-			if problem := problemOf(e); visited && problem != "" {
+			if problem := problemOf(e); problem != "" && job.Selects(e.Name, e.Backend) {
 				t.addProblem(e.Name, problem)
 			}
 		}

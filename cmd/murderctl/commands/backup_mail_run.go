@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -68,14 +69,10 @@ func newMailVerify(c *ctl) *cobra.Command {
 			return err
 		}
 
-		verified := 0
-		for _, t := range tasks {
-			verified += t.Done
-		}
 		err = c.showMailTasks(cmd, tasks, func(t mailbackup.Task) string {
 			return fmt.Sprintf("verified %s, found %s", admin.Count(t.Done, "backup"), admin.Count(t.ProblemCount, "fault"))
 		})
-		if err == nil && verified == 0 {
+		if err == nil && !slices.ContainsFunc(tasks, func(t mailbackup.Task) bool { return t.Done > 0 }) {
 			return errors.New("there is no such backup: murderctl backup mail list shows the runs")
 		}
 		return err
@@ -129,10 +126,9 @@ func (c *ctl) awaitMailTasks(cmd *cobra.Command, start admin.Endpoint[mailbackup
 func (c *ctl) awaitMailTask(cmd *cobra.Command, t *mailbackup.Task) {
 	const patience = time.Minute
 	answered, report := time.Now(), mailProgress(cmd)
-	for interval := 10 * time.Millisecond; !t.Finished && cmd.Context().Err() == nil; interval = min(interval*9/8, time.Second) {
-		sleep.For(cmd.Context(), interval)
+	for !t.Finished && cmd.Context().Err() == nil {
 		err := c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-			current, err := mailbackup.GetTask.At(t.Node).At(t.ID).Do(ctx, client)
+			current, err := mailbackup.GetTask.At(t.Node).At(t.ID).Do(ctx, client) // the node waits for the end
 			if err == nil {
 				*t, answered = current, time.Now()
 				report(current)
@@ -140,9 +136,12 @@ func (c *ctl) awaitMailTask(cmd *cobra.Command, t *mailbackup.Task) {
 			return err
 		})
 
-		refusal, _ := errors.AsType[*admin.Error](err)
-		if err != nil && (refusal != nil && refusal.Code == http.StatusConflict || time.Since(answered) > patience) {
+		switch refusal, refused := errors.AsType[*admin.Error](err); {
+		case err == nil:
+		case refused && refusal.Code == http.StatusConflict, time.Since(answered) > patience:
 			t.Finished, t.Error = true, err.Error()
+		default:
+			sleep.For(cmd.Context(), time.Second)
 		}
 	}
 }
