@@ -101,8 +101,12 @@ func (t *trail) finish(response reflect.Value, err error) {
 		t.end = t.auditor.Begin(t.worded("was to be", ResultUnfinished))
 	}
 	if err == nil {
+		verb := "was"
+		if changed, ok := jsonField(response, "changed"); ok && changed.IsZero() {
+			verb, t.fields.details = "was not", append(t.fields.details, "nothing changed")
+		}
 		t.fields.addResponse(response)
-		t.end(t.worded("was", ResultOK))
+		t.end(t.worded(verb, ResultOK))
 		return
 	}
 	e := t.worded("could not be", ResultFailed)
