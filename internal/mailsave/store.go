@@ -166,27 +166,25 @@ func (c *copier) collect(ctx context.Context, s snapshot) (folders []mailrepo.Fo
 		}
 	}
 
-	lost := slices.Clone(s.omitted)
+	// Cyrus: a folder that was deleted with delete_mode: immediate stays in the map, and looks like one whose record the backend
+	// has lost (sync_support.c, sync_mailbox_byentry).
+	for _, name := range s.omitted {
+		unreadable = append(unreadable, fmt.Sprintf("%s: %s cannot open it (if it was deleted there, run murderctl backend reconcile)", name, c.server))
+	}
+
 	for _, f := range c.update.Earlier {
 		if identities[f.Identity] || names[f.Name] || c.c.Namespace().IsDeleted(f.Name) {
 			continue
 		}
-		broken, err := c.c.Unreadable(ctx, f.Name)
-		if err != nil {
-			return nil, nil, err
+		if !slices.Contains(s.omitted, f.Name) {
+			if broken, err := c.c.Unreadable(ctx, f.Name); err != nil {
+				return nil, nil, err
+			} else if !broken {
+				continue
+			}
+			unreadable = append(unreadable, fmt.Sprintf("%s: %s cannot open it", f.Name, c.server))
 		}
-
-		inMap := slices.Contains(s.omitted, f.Name)
-		if broken && !inMap {
-			lost = append(lost, f.Name)
-		}
-		if broken || inMap {
-			folders = append(folders, c.lists[f.Identity])
-		}
-	}
-
-	for _, name := range lost {
-		unreadable = append(unreadable, fmt.Sprintf("%s: %s cannot open it", name, c.server))
+		folders = append(folders, c.lists[f.Identity])
 	}
 	return folders, unreadable, nil
 }

@@ -54,3 +54,14 @@ func TestRestoreSkipsAFolderThatWasSharedSince(t *testing.T) {
 	s.restore(t, "u1", "--into", "user.u1")
 	s.wantMessages(t, s.be1, "u1", "INBOX", 1)
 }
+
+func TestRunNamesTheCommandForAnUnreportedDeletion(t *testing.T) {
+	s := startSite(t, siteOptions{Cyrus: cyrus.Options{Conf: map[string][]string{"": {"delete_mode: immediate"}}}})
+	s.as(t, s.be1, "cyrus", "CREATE user.u1", "CREATE user.u1.old")
+	s.backUp(t)
+	s.as(t, s.be1, "u1", "DELETE INBOX.old")
+
+	wantText(t, s.fails(t, "backup", "mail", "run"), "user.u1.old", "murderctl backend reconcile")
+	s.ctl(t, "backend", "reconcile")
+	s.backUp(t)
+}
