@@ -17,13 +17,17 @@ import (
 	"testing"
 	"time"
 
+	"murder/internal/config"
 	"murder/test/cyrus"
 	"murder/test/kit/imapline"
 	"murder/test/kit/lmtpline"
 	"murder/test/kit/mailuser"
 )
 
-var benchMessages = flag.Int("backup.messages", 10_000, "messages of the site in BenchmarkBackup")
+var (
+	benchMessages = flag.Int("backup.messages", 10_000, "messages of the site in BenchmarkBackup")
+	benchProcPath = flag.String("backup.procpath", "", "Cyrus's proc_path in BenchmarkBackup, instead of a directory next to the spool")
+)
 
 // benchSite is a site with mail, and a repository of restic for its spool.
 type benchSite struct {
@@ -107,7 +111,12 @@ func (s *benchSite) deliveries(b *testing.B, during func()) float64 {
 // From restic's time, it subtracts that of a backup of an empty directory.
 func BenchmarkBackup(b *testing.B) {
 	cyrus.Require(b, "restic")
-	s := &benchSite{site: startSite(b, siteOptions{}), composer: newComposer(), resticDir: b.TempDir()}
+	var options siteOptions
+	if *benchProcPath != "" {
+		options.Cyrus.Conf = map[string][]string{"be1": {"proc_path: " + *benchProcPath}}
+	}
+	s := &benchSite{site: startSite(b, options), composer: newComposer(), resticDir: b.TempDir()}
+	s.ToolTimeout = time.Hour
 	for i := range benchUsers {
 		s.as(b, s.be1, s.rig.Admin(), fmt.Sprint("CREATE user.b", i))
 	}
@@ -136,13 +145,19 @@ func BenchmarkBackup(b *testing.B) {
 	}
 	b.Logf("the spool has %.0f MB", bytesIn(b, spool)/1e6)
 
-	for range b.N {
-		s.emptyRepository(b)
-		busy := s.deliveries(b, func() { s.backUp(b) })
-		idle := s.deliveries(b, func() { <-time.After(5 * time.Second) })
-		b.Logf("%.0f deliveries a second during a first run, and %.0f without", busy, idle)
-		add("deliveries", busy/idle)
+	deliver := func(name string) {
+		for range b.N {
+			s.emptyRepository(b)
+			busy := s.deliveries(b, func() { s.backUp(b) })
+			idle := s.deliveries(b, func() { <-time.After(5 * time.Second) })
+			b.Logf("%s: %.0f a second during a first run, and %.0f without", name, busy, idle)
+			add(name, busy/idle)
+		}
 	}
+	deliver("deliveries")
+	s.reconfigure(b, "c1", "rate", fmt.Sprint(int64(config.Default("coordinator").Backup.Mail.Rate)))
+	s.AwaitOutput(b, "c1", "events", "reloaded")
+	deliver("deliveries-default-rate")
 
 	for name, values := range results {
 		slices.Sort(values)

@@ -15,7 +15,7 @@ import (
 )
 
 // reconfigure changes a key of [backup.mail] that a node's file already sets, and reloads the node.
-func (s *site) reconfigure(t *testing.T, id, key, value string) {
+func (s *site) reconfigure(t testing.TB, id, key, value string) {
 	t.Helper()
 	file := s.Env(strings.ToUpper(id) + "_CONFIG")
 	head, tail, _ := strings.Cut(string(must[[]byte](t)(os.ReadFile(file))), "[backup.mail]")

@@ -45,6 +45,8 @@ type Cluster struct {
 	Dir string
 	// Spawn starts a node's process from now on, if it is set: in a network of its own, say.
 	Spawn func(id string, cmd *exec.Cmd) error
+	// ToolTimeout, if it is set, replaces the time limit of Murderctl and Murderd.
+	ToolTimeout time.Duration
 
 	bin     string
 	environ []string

@@ -3,6 +3,7 @@ package harness
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -181,7 +182,7 @@ func (c *Cluster) Murderd(ctx context.Context, id, command string, args ...strin
 }
 
 func (c *Cluster) tool(ctx context.Context, name string, args []string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, toolTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.ToolTimeout, toolTimeout))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, name), args...)
 	var errText bytes.Buffer
