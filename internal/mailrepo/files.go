@@ -114,19 +114,14 @@ func (x *Index) files(ctx context.Context, atOnce int, want func(row) bool, each
 
 // readMessages calls each for the messages of a pack, or for the large message with the GUID only.
 func (r *Repository) readMessages(ctx context.Context, name, only string, each func(checked) error) error {
-	o, err := r.open(ctx, name)
-	if err != nil {
-		return err
-	}
-	defer o.Close()
-
-	if isLarge(name) {
-		err = each(check(only, o))
-	} else {
-		err = o.members(func(member string, data io.Reader) error {
+	err := r.read(ctx, name, func(o *objectReader) error {
+		if isLarge(name) {
+			return each(check(only, o))
+		}
+		return o.members(func(member string, data io.Reader) error {
 			return each(check(strings.TrimSuffix(member, ".eml"), data))
 		})
-	}
+	})
 	if errors.Is(err, errMismatch) {
 		return corrupt(name, err)
 	}

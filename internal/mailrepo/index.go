@@ -2,6 +2,7 @@ package mailrepo
 
 import (
 	"archive/tar"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -108,14 +109,9 @@ func (r *Repository) OpenIndex(ctx context.Context, e Entry) (*Index, error) {
 	if e.Index == "" {
 		return nil, fmt.Errorf("%s has never been saved", e.Name)
 	}
-	o, err := r.open(ctx, e.Index)
-	if err != nil {
-		return nil, err
-	}
-	defer o.Close()
 
 	x := &Index{r: r, members: spool.Buffer{Dir: r.TempDir}}
-	if err := x.read(o); err != nil {
+	if err := r.read(ctx, e.Index, x.read); err != nil {
 		x.Close()
 		return nil, err
 	}
@@ -145,19 +141,13 @@ func (x *Index) read(o *objectReader) error {
 }
 
 // readAccount reads only the start of an index.
-func (r *Repository) readAccount(ctx context.Context, name string) (a Account, _ error) {
-	o, err := r.open(ctx, name)
-	if err != nil {
-		return a, err
-	}
-	defer o.Close()
-
-	archive := tar.NewReader(o)
-	if _, err := archive.Next(); err != nil {
-		return a, o.explain(err)
-	}
-	err = json.NewDecoder(archive).Decode(&a)
-	return a, o.explain(err)
+func (r *Repository) readAccount(ctx context.Context, name string) (a Account, err error) {
+	err = r.read(ctx, name, func(o *objectReader) error {
+		archive := tar.NewReader(o)
+		_, err := archive.Next()
+		return o.explain(cmp.Or(err, json.NewDecoder(archive).Decode(&a)))
+	})
+	return a, err
 }
 
 // Close releases the index's temporary file.

@@ -166,6 +166,16 @@ func (r *Repository) open(ctx context.Context, name string) (*objectReader, erro
 	return o, nil
 }
 
+// read calls use with an open object.
+func (r *Repository) read(ctx context.Context, name string, use func(*objectReader) error) error {
+	o, err := r.open(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer o.Close()
+	return use(o)
+}
+
 // explain classifies an error in reading or parsing the object.
 func (o *objectReader) explain(err error) error {
 	if _, explained := errors.AsType[*StoreError](err); explained || err == nil {
@@ -215,12 +225,8 @@ func (r *Repository) writeJSON(ctx context.Context, name string, value any) erro
 }
 
 func (r *Repository) readJSON(ctx context.Context, name string, value any) error {
-	o, err := r.open(ctx, name)
-	if err != nil {
-		return err
-	}
-	defer o.Close()
-
-	text, err := io.ReadAll(o)
-	return o.explain(cmp.Or(err, json.Unmarshal(text, value)))
+	return r.read(ctx, name, func(o *objectReader) error {
+		text, err := io.ReadAll(o)
+		return o.explain(cmp.Or(err, json.Unmarshal(text, value)))
+	})
 }

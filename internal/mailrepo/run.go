@@ -22,6 +22,8 @@ const (
 	mapSuffix = ".map.zst.age"
 	// timeLayout sorts by age.
 	timeLayout = "20060102T150405.000Z"
+	// clockTolerance is by how much the clocks of a writer and a reader may differ.
+	clockTolerance = time.Hour
 )
 
 // ErrNoRun means that there is no backup from that time or before.
@@ -131,9 +133,6 @@ func (r *Repository) Latest(ctx context.Context, now time.Time) (*Run, error) {
 	}
 	return run, err
 }
-
-// clockTolerance is by how much the clocks of a writer and a reader may differ.
-const clockTolerance = time.Hour
 
 // History returns the matching entries of all runs that have an index, newest first. It skips a corrupt run, which Sweep reports.
 func (r *Repository) History(ctx context.Context, match func(Entry) bool) (found []Entry, _ error) {

@@ -24,7 +24,7 @@ const (
 	largeMessage = 256 << 10
 	maxPack      = 64 << 20
 	// uploads is how many objects of an account are committed at once, while the next one is written.
-	uploads = 4
+	uploads = 2
 	// fetchBatch is how many messages are requested at a time.
 	fetchBatch = 2000
 
