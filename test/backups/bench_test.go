@@ -25,8 +25,9 @@ import (
 )
 
 var (
-	benchMessages = flag.Int("backup.messages", 10_000, "messages of the site in BenchmarkBackup")
-	benchProcPath = flag.String("backup.procpath", "", "Cyrus's proc_path in BenchmarkBackup, instead of a directory next to the spool")
+	benchMessages   = flag.Int("backup.messages", 10_000, "messages of the site in BenchmarkBackup")
+	benchDeliveries = flag.Bool("backup.deliveries", true, "also measure deliveries during first runs, which takes longest")
+	benchProcPath   = flag.String("backup.procpath", "", "Cyrus's proc_path in BenchmarkBackup, instead of a directory next to the spool")
 )
 
 // benchSite is a site with mail, and a repository of restic for its spool.
@@ -154,10 +155,12 @@ func BenchmarkBackup(b *testing.B) {
 			add(name, busy/idle)
 		}
 	}
-	deliver("deliveries")
-	s.reconfigure(b, "c1", "rate", fmt.Sprint(int64(config.Default("coordinator").Backup.Mail.Rate)))
-	s.AwaitOutput(b, "c1", "events", "reloaded")
-	deliver("deliveries-default-rate")
+	if *benchDeliveries {
+		deliver("deliveries")
+		s.reconfigure(b, "c1", "rate", fmt.Sprint(int64(config.Default("coordinator").Backup.Mail.Rate)))
+		s.AwaitOutput(b, "c1", "events", "reloaded")
+		deliver("deliveries-default-rate")
+	}
 
 	for name, values := range results {
 		slices.Sort(values)

@@ -29,8 +29,8 @@ func TestInitRunAndList(t *testing.T) {
 		t.Errorf("the key has the mode %v", mode)
 	}
 	wantText(t, s.ctl(t, "backup", "mail", "init", "-o", "json"), `"changed": false`)
-	s.AwaitOutput(t, "c1", "events", "the mail backup was not initialized (nothing changed)")
-	if log := s.ctl(t, "events"); strings.Count(log, "the mail backup was initialized") != 1 {
+	s.AwaitOutput(t, "c1", "events", "was not initialized (nothing changed)")
+	if log := s.ctl(t, "events"); strings.Count(log, "was initialized") != 1 {
 		t.Errorf("the audit log must have one initialization:\n%s", log)
 	}
 	wantText(t, s.ctl(t, "user", "status", "u1"), "Last backup: none.")
