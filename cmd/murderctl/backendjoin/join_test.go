@@ -138,6 +138,15 @@ func TestCopyWaitsForTheLeader(t *testing.T) {
 	}
 }
 
+func TestHostThatAwaitsARestoreCopiesNothing(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		j := &Join{Site: enroll.Site{Replica: "be1r"}, o: Options{MailLost: lost}}
+		if j.needsCopy() == lost {
+			t.Errorf("with --mail-lost=%v, needsCopy is %v", lost, j.needsCopy())
+		}
+	}
+}
+
 func TestCopyProtectsTheReplica(t *testing.T) {
 	ahead := supervisor.Lag{Complete: true}
 	ahead.Ahead.Count = 1
