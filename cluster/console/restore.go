@@ -55,7 +55,7 @@ func (c *Console) restorePlan(w http.ResponseWriter, r *http.Request) {
 	case p.Plan.Obstacle != "":
 		p.Headline, p.Detail = messages+" of "+name+" cannot be restored yet.", p.Plan.Obstacle
 	case len(p.Plan.Folders) == 0:
-		p.Headline, p.Detail = name+" lacks nothing of this backup.", "Choose a day before the deletion, or include deleted mail."
+		p.Headline, p.Detail = name+" gets no mail from this backup.", "Choose a day before the deletion, or include deleted mail."
 	default:
 		p.Headline, p.Detail = "Restore "+messages+" of "+name+"?", "They keep their flags and dates. Newer mail stays, and nothing is restored twice."
 	}

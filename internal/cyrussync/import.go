@@ -52,14 +52,15 @@ func (im *Import) Stage(ctx context.Context, partition string, produce func(put 
 	return im.upload(ctx, partition, files)
 }
 
+// upload sends the files that could be read as commands last, once the partition has shown that it has space for them.
 func (im *Import) upload(ctx context.Context, partition string, files []spooledFile) error {
+	var withheld []cyrusadmin.Record
 	send := func(suspicious bool) error {
 		return im.pair.Target.Stage(ctx, partition, im.pair.written, func(put putFile) error {
 			for _, f := range files {
 				if f.suspicious != suspicious {
-					continue
-				}
-				if err := put(f.record, f.text.Size(), f.text); err != nil {
+					withheld = append(withheld, f.record)
+				} else if err := put(f.record, f.text.Size(), f.text); err != nil {
 					return err
 				}
 			}
@@ -67,16 +68,10 @@ func (im *Import) upload(ctx context.Context, partition string, files []spooledF
 		})
 	}
 
-	var suspicious []cyrusadmin.Record
-	for _, f := range files {
-		if f.suspicious {
-			suspicious = append(suspicious, f.record)
-		}
-	}
-	if err := send(false); err != nil || len(suspicious) == 0 {
+	if err := send(false); err != nil || len(withheld) == 0 {
 		return err
 	}
-	if err := im.pair.proveSpace(ctx, partition, spaceMargin+spaceFor(suspicious)); err != nil {
+	if err := im.pair.proveSpace(ctx, partition, spaceMargin+spaceFor(withheld)); err != nil {
 		return err
 	}
 	return send(true)

@@ -76,6 +76,7 @@ func TestEachNodeBacksUpItsBackends(t *testing.T) {
 	s.awaitAlarms(t)
 
 	s.ctl(t, "move", "user", "u2", "--to", s.be1.Server, "--yes", "--timeout", "50s")
+	s.restoreFromBothNodes(t)
 	wantText(t, s.ctl(t, "backup", "mail", "run"), "c2: 2 accounts,", "c3: 1 account,")
 	wantText(t, s.show(t, "backup", "mail", "list", "u2"), " c2 ", " c3 ")
 	s.AwaitOutput(t, "f1", "user status u2", "ago, by c2.")

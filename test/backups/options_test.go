@@ -40,21 +40,6 @@ func TestRestoreWithVirtualDomainsAndImmediateDeletion(t *testing.T) {
 	wantText(t, s.ctl(t, "mailbox", "show", "user.jane^doe.bob@home"), s.be1.Server)
 }
 
-func TestRestoreSkipsAFolderThatWasSharedSince(t *testing.T) {
-	s := startSite(t, siteOptions{})
-	s.as(t, s.be1, "cyrus", "CREATE user.u1")
-	s.deliver(t, "private", 500, "u1")
-	s.backUp(t)
-	s.as(t, s.be1, "u1", "SELECT INBOX", `STORE 1 +FLAGS (\Deleted)`, "EXPUNGE", "SETACL INBOX u2 lr")
-
-	wantText(t, s.restore(t, "u1", "-o", "json"), "Skipped: user.u1, because it has been shared with u2 since")
-	s.wantMessages(t, s.be1, "u1", "INBOX", 0)
-	wantText(t, s.refusedRestore(t, "user.u1.mistyped"), "has no folder")
-
-	s.restore(t, "u1", "--into", "user.u1")
-	s.wantMessages(t, s.be1, "u1", "INBOX", 1)
-}
-
 func TestRunNamesTheCommandForAnUnreportedDeletion(t *testing.T) {
 	s := startSite(t, siteOptions{Cyrus: cyrus.Options{Conf: map[string][]string{"": {"delete_mode: immediate"}}}})
 	s.as(t, s.be1, "cyrus", "CREATE user.u1", "CREATE user.u1.old")

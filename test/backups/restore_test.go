@@ -283,8 +283,10 @@ func TestRestoreKeepsOwnersApart(t *testing.T) {
 }
 
 func TestRestoreAfterTheLossOfEveryHost(t *testing.T) {
-	old := startSite(t, siteOptions{})
+	s3 := startBucket(t)
+	old := startSite(t, siteOptions{Settings: s3.settings()})
 	u1, u2 := old.createSaved(t, old.be1, "u1"), old.createSaved(t, old.be2, "u2")
+	old.interruptRuns(t, s3)
 	before1, before2 := picture(t, old.be1, u1), picture(t, old.be2, u2)
 	old.ctl(t, "user", "lock", "u2", "--reason", "test")
 	old.backUp(t)
@@ -297,12 +299,12 @@ func TestRestoreAfterTheLossOfEveryHost(t *testing.T) {
 			noError(t, old.Kill(id))
 		}
 
-		s := startSite(t, siteOptions{Uninitialized: true,
-			Settings: []string{"c1/backup.mail.repository=" + old.repository, "c1/backup.mail.key_file=" + old.keyFile}})
-		s.repository, s.keyFile = old.repository, old.keyFile
+		s := startSite(t, siteOptions{Uninitialized: true, Settings: append(s3.settings(), "c1/backup.mail.key_file="+old.keyFile)})
+		s.keyFile = old.keyFile
 		const heading = "Every host is lost"
 		page := must[*manual.Page](t)(manual.Read(restorePage))
-		t.Log(s.ctl(t, append(typed(t, page, heading, "s3://s3.example.org/mail/backups", s.repository), "--key-file", s.keyFile)...))
+		t.Log(s.ctl(t, append(typed(t, page, heading, "s3://s3.example.org/mail/backups", s3.location),
+			"--key-file", s.keyFile, "--credentials-file", s3.credentialsFile)...))
 		s.wantDeferred(t, "u1")
 		t.Log(s.ctl(t, typed(t, page, heading)...))
 		s.wantDeferred(t, "u2")

@@ -113,7 +113,7 @@ func (t *task) withAccount(ctx context.Context, s selection, use func(*account) 
 
 	if s.entry.Index != "" {
 		if a.index, err = t.repo.OpenIndex(ctx, s.entry); err != nil {
-			return err
+			return a.explainCorrupt(err)
 		}
 		defer a.index.Close()
 	}
@@ -121,19 +121,17 @@ func (t *task) withAccount(ctx context.Context, s selection, use func(*account) 
 		return fmt.Errorf("logging in to %s: %w", a.server, err)
 	}
 	defer a.c.Close()
-	a.out = cyrussync.NewImport(a.c, t.repo.TempDir, a.pace())
+
+	var pace func(context.Context) error
+	if a.v.SyncMode(a.server) != fsm.SyncOff && a.v.Pair(a.server).State == fsm.PairActive {
+		pace = func(ctx context.Context) error { return a.cfg.Barrier(ctx, a.server, nil) }
+	}
+	a.out = cyrussync.NewImport(a.c, t.repo.TempDir, pace)
 
 	if err := a.plan(ctx); err != nil {
 		return err
 	}
 	return use(a)
-}
-
-func (a *account) pace() func(context.Context) error {
-	if a.v.SyncMode(a.server) == fsm.SyncOff || a.v.Pair(a.server).State != fsm.PairActive {
-		return nil
-	}
-	return func(ctx context.Context) error { return a.cfg.Barrier(ctx, a.server, nil) }
 }
 
 // locate finds the account that gets the mail, and its backend.
@@ -297,19 +295,18 @@ func (a *account) messages(f *folder, each func(mailrepo.Message) error) error {
 	})
 }
 
-// stage uploads the wanted messages. What a corrupt backup lacks stays wanted.
+// stage uploads the wanted messages. What a corrupt backup lacks stays wanted, and is reported.
 func (a *account) stage(ctx context.Context) error {
-	var partitions []string
+	partitions := map[string]bool{}
 	for _, f := range a.folders {
-		partitions = append(partitions, f.goal.Partition)
+		if f.saved.Name != "" {
+			partitions[f.goal.Partition] = true
+		}
 	}
 	needed := func(guid string) bool { return a.marks.Get(guid) >= wanted }
 
-	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) {
+	for partition := range partitions {
 		err := a.out.Stage(ctx, partition, func(put func(string, *io.SectionReader) error) error {
-			if a.entry.Index == "" {
-				return nil
-			}
 			err := a.index.Files(ctx, needed, func(guid string, file *io.SectionReader) error {
 				if a.marks.Get(guid) == wanted {
 					a.count(Progress{Bytes: uint64(file.Size())})
@@ -318,8 +315,8 @@ func (a *account) stage(ctx context.Context) error {
 				return put(guid, file)
 			})
 			if errors.Is(err, mailrepo.ErrCorrupt) {
-				a.fail(a.root, fmt.Errorf("some messages are left out; try an earlier backup with --at: %w", err))
-				return nil
+				a.fail(a.root, a.explainCorrupt(err))
+				return a.reportUnstaged()
 			}
 			return err
 		})
@@ -328,6 +325,43 @@ func (a *account) stage(ctx context.Context) error {
 		}
 	}
 	return a.marks.Err()
+}
+
+func (a *account) explainCorrupt(err error) error {
+	if !errors.Is(err, mailrepo.ErrCorrupt) {
+		return err
+	}
+	return fmt.Errorf("%w. An earlier backup may have that mail: %s", err, admin.Suggest("backup mail restore", a.root, "--at", "TIME"))
+}
+
+// reportUnstaged names the folders that have to do without messages.
+func (a *account) reportUnstaged() error {
+	for _, f := range a.folders {
+		count, uids := 0, []string{}
+		err := a.messages(f, func(m mailrepo.Message) error {
+			if a.marks.Get(m.GUID) == wanted && (!m.Expunged() || a.marks.Get(recordKey(f, m.UID)) != 0) {
+				count, uids = count+1, append(uids, fmt.Sprint(m.UID))[:min(count+1, 10)]
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		if count > 0 {
+			a.fail(f.Name, fmt.Errorf("%s (UID %s)", admin.Count(count, "message"), admin.Examples(uids, count)))
+		}
+	}
+	return nil
+}
+
+// writeFolders follows stage, and then drops the uploaded files.
+func (a *account) writeFolders(ctx context.Context, write func(context.Context, *folder) error) error {
+	for _, f := range a.folders {
+		if err := write(ctx, f); err != nil {
+			return fmt.Errorf("%s: %w", f.Name, err)
+		}
+	}
+	return a.c.Unstage(ctx)
 }
 
 // fill writes an exact folder.
@@ -353,7 +387,7 @@ func (a *account) fill(ctx context.Context, f *folder) error {
 // describe adds the plan to the report.
 func (a *account) describe(ctx context.Context) (err error) {
 	r := &a.report
-	r.Name, r.Server, r.Saved = cmp.Or(r.Name, a.root), cmp.Or(r.Server, a.server), a.entry.Run
+	r.Name, r.Server, r.Saved = cmp.Or(r.Name, a.root), cmp.Or(r.Server, a.server), a.entry.Saved
 	if a.recreates {
 		r.Accounts++
 	}

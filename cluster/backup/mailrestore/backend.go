@@ -1,11 +1,12 @@
 package mailrestore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -29,14 +30,11 @@ func (t *task) restoreBackend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	from, err := t.backend(v, t.Backend)
-	if err != nil {
+	from, errFrom := t.backend(v, t.Backend)
+	to, errTo := t.backend(v, t.To)
+	if err := cmp.Or(errFrom, errTo); err != nil {
 		return err
 	}
-	if t.report.Server, err = t.backend(v, t.To); err != nil {
-		return err
-	}
-	to := t.report.Server
 	if err := t.checkLost(ctx, v, from, to); err != nil {
 		return err
 	}
@@ -45,11 +43,12 @@ func (t *task) restoreBackend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	saved, err := t.savedAccounts(ctx, v, from)
+	run, err := ReadableRun(ctx, t.repo, t.At, t.note)
 	if err != nil {
 		return err
 	}
-	t.describeBackend(v, from, roots, saved)
+	saved := t.savedAccounts(v, run, from)
+	t.describeBackend(v, from, to, roots, saved)
 	if apply, err := t.confirm(string(from), string(to)); !apply {
 		return err
 	}
@@ -105,10 +104,9 @@ func (t *task) lostAccounts(ctx context.Context, v *fsm.View, from, to mbox.Serv
 	defer c.Close()
 
 	for _, e := range pairjob.RecordsAt(v, from) {
-		root, _ := v.Get(fsm.MoveRoot(e.Name))
 		if deleted := t.ns.IsDeleted(e.Name); deleted && (from != to || e.Missing) {
 			copies = append(copies, e) // a record that is restored meanwhile has changed, and stays
-		} else if !deleted && e.Name == root.Name {
+		} else if !deleted && e.Name == fsm.MoveRoot(e.Name) {
 			roots = append(roots, e.Name)
 		}
 	}
@@ -124,19 +122,10 @@ func (t *task) lostAccounts(ctx context.Context, v *fsm.View, from, to mbox.Serv
 	return slices.DeleteFunc(roots, func(root mbox.Name) bool { return served[root] }), copies, err
 }
 
-// savedAccounts returns the requested run's entries by their present names.
-func (t *task) savedAccounts(ctx context.Context, v *fsm.View, from mbox.Server) (map[mbox.Name]mailrepo.Entry, error) {
-	entries := slices.Collect(maps.Values(t.newest))
-	if !t.At.IsZero() {
-		run, err := t.repo.RunAt(ctx, t.At)
-		if err != nil {
-			return nil, err
-		}
-		entries = run.Accounts
-	}
-
+// savedAccounts returns a run's entries by their present names.
+func (t *task) savedAccounts(v *fsm.View, run *mailrepo.Run, from mbox.Server) map[mbox.Name]mailrepo.Entry {
 	saved := map[mbox.Name]mailrepo.Entry{}
-	for _, e := range entries {
+	for _, e := range run.Accounts {
 		root, taken := t.home(v, e)
 		if e.Index == "" || taken {
 			continue
@@ -148,10 +137,10 @@ func (t *task) savedAccounts(ctx context.Context, v *fsm.View, from mbox.Server)
 			t.report.Saved = e.Saved
 		}
 	}
-	return saved, nil
+	return saved
 }
 
-func (t *task) describeBackend(v *fsm.View, from mbox.Server, roots []mbox.Name, saved map[mbox.Name]mailrepo.Entry) {
+func (t *task) describeBackend(v *fsm.View, from, to mbox.Server, roots []mbox.Name, saved map[mbox.Name]mailrepo.Entry) {
 	var unsaved, older []mbox.Name
 	for _, root := range roots {
 		e, found := saved[root]
@@ -161,15 +150,16 @@ func (t *task) describeBackend(v *fsm.View, from mbox.Server, roots []mbox.Name,
 			older = append(older, root)
 		}
 	}
+	t.report.Server, t.report.Unsaved = to, len(unsaved)
 
-	if lost := toFence(v, from, t.report.Server); len(lost) > 0 {
+	if lost := toFence(v, from, to); len(lost) > 0 {
 		t.note("Fenced first, so that frontends and MUPDATE refuse them: %s. Make sure that they are off.", admin.Examples(lost, 0))
 	}
 	if len(older) > 0 {
 		t.note("The last run could not read %s. They get an earlier backup.", admin.CountNames(older, "account"))
 	}
 	if len(unsaved) > 0 {
-		t.note("This backup lacks %s. Each is created empty and without a quota, unless another backup has it.", admin.CountNames(unsaved, "account"))
+		t.note("This backup lacks %s. Each gets another backup, from any node, or else is created empty and without a quota.", admin.CountNames(unsaved, "account"))
 	}
 }
 
@@ -185,7 +175,7 @@ func (t *task) recreateAll(ctx context.Context, roots []mbox.Name, saved map[mbo
 		group.Go(func() error {
 			err := t.recreateOne(work, root, saved[root])
 			if err == nil || work.Err() != nil {
-				return work.Err()
+				return nil
 			}
 
 			t.host.Log.Warn("an account could not be restored", "mailbox", root, "err", err)
@@ -195,31 +185,30 @@ func (t *task) recreateAll(ctx context.Context, roots []mbox.Name, saved map[mbo
 			return nil
 		})
 	}
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	return ctx.Err()
+	return cmp.Or(group.Wait(), ctx.Err())
 }
 
 // recreateOne looks in all repositories for an account without an entry. An empty one would take its name.
 func (t *task) recreateOne(ctx context.Context, root mbox.Name, e mailrepo.Entry) error {
-	var plan Report
-	var err error
-	o := order{Name: string(root), To: t.To, Lost: true}
-	if e.Index == "" {
-		if plan, err = t.bestPlan(ctx, o); err != nil {
-			return err
-		}
-	}
-	if plan.Saved.IsZero() {
-		return t.apply(ctx, selection{entry: e, root: root, scope: root, typedRoot: root})
+	s := selection{entry: e, root: root, scope: root, typedRoot: root}
+	if e.Index != "" {
+		return t.apply(ctx, s)
 	}
 
-	o.Apply, o.Fingerprint = true, plan.Fingerprint
-	report, err := t.call(ctx, t.host.Node(plan.Node), o)
-	t.count(report.Progress)
-	for _, line := range report.Failures {
-		t.list(&t.report.Failures, line)
+	for _, at := range slices.Compact([]time.Time{t.At, {}}) { // a later backup is better than none
+		o := order{Name: string(root), To: t.To, At: at, Lost: true}
+		plan, err := t.bestPlan(ctx, o)
+		if err != nil {
+			return err
+		}
+		if !plan.Saved.IsZero() {
+			o.Apply, o.Fingerprint = true, plan.Fingerprint
+			reply := t.send(ctx, o, t.host.Node(plan.Node))[0]
+			t.count(reply.Out.Progress)
+			t.list(&t.report.Notes, slices.Concat(plan.Notes, reply.Out.Notes)...)
+			t.list(&t.report.Failures, reply.Out.Failures...)
+			return reply.Err
+		}
 	}
-	return err
+	return t.apply(ctx, s)
 }

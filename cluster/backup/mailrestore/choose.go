@@ -49,7 +49,7 @@ func (t *task) restoreName(ctx context.Context) error {
 			continue
 		}
 		err = t.withAccount(ctx, s, func(a *account) error {
-			parts = append(parts, s.entry.ID, s.entry.Run.String(), string(a.root), string(a.server))
+			parts = append(parts, s.entry.Index, string(a.root), string(a.server))
 			return a.describe(ctx)
 		})
 		if err != nil {
@@ -119,21 +119,21 @@ func (t *task) inMap(v *fsm.View, name mbox.Name) bool {
 	return exists && !t.ns.IsDeleted(name)
 }
 
-// liveIdentity returns "" for an account that no backend serves.
-func (t *task) liveIdentity(ctx context.Context, root mbox.Name) (string, error) {
+// liveIdentity returns "" for a mailbox that no backend serves.
+func (t *task) liveIdentity(ctx context.Context, name mbox.Name) (string, error) {
 	v := t.host.State()
-	record, exists := v.Get(root)
+	record, exists := v.Get(name)
 	server := record.Location.Server()
-	if !exists || v.Standby(server) || v.Restoring(root) {
+	if !exists || v.Standby(server) || v.Restoring(name) {
 		return "", nil
 	}
 
 	c, err := t.admin.Dial(ctx, server)
 	if err != nil {
-		return "", outcome.Refuse("%s is on %s: %v. If its mail is lost, see docs/runbooks/restore-mail.md#restore-a-backend", root, server, err)
+		return "", outcome.Refuse("%s is on %s: %v. If its mail is lost, see docs/runbooks/restore-mail.md#restore-a-backend", name, server, err)
 	}
 	defer c.Close()
-	states, err := c.States(ctx, []mbox.Name{root})
+	states, err := c.States(ctx, []mbox.Name{name})
 	if len(states) == 0 {
 		return "", err
 	}

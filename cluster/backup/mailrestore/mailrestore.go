@@ -17,11 +17,11 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/backup/mailbackup"
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
-	"murder/internal/mailrepo"
 	"murder/internal/mbox"
 )
 
@@ -47,7 +47,8 @@ type Report struct {
 	Name   mbox.Name   `json:"name,omitempty"` // the account that gets the mail
 	Server mbox.Server `json:"server"`
 	Progress
-	Folders     []RestoredFolder `json:"folders"` // the first ones; none for a backend
+	Unsaved     int              `json:"unsaved,omitempty"` // the accounts of a backend that this backup lacks
+	Folders     []RestoredFolder `json:"folders"`           // the first ones; none for a backend
 	Notes       []string         `json:"notes,omitempty"`
 	Obstacle    string           `json:"obstacle,omitempty"` // why the plan cannot be applied
 	Failures    []string         `json:"failures,omitempty"` // what could not be restored
@@ -70,17 +71,10 @@ type RestoredFolder struct {
 	Bytes    uint64    `json:"bytes"`
 }
 
-// Backups is this node's service for mail backups.
-type Backups interface {
-	Repository(context.Context) (*mailrepo.Repository, error)
-	Nodes() []fsm.Node
-	Reading() (done func())
-}
-
 // Config is what the service needs of its node.
 type Config struct {
 	Backends *backends.Registry
-	Backups  Backups
+	Backups  *mailbackup.Service
 	// Barrier waits until a backend's synchronous replica has its changes.
 	Barrier func(context.Context, mbox.Server, []mbox.Stored) error
 }
@@ -94,6 +88,7 @@ type Service struct {
 	running atomic.Int32
 	tasks   sync.Map // of *task, by order.ID
 	busy    sync.Map // the roots that are being written
+	floorMu sync.Mutex
 	// seenMu orders the creation of inboxes and the storing of seen state, which Cyrus files under the reader's inbox.
 	seenMu sync.Mutex
 }
@@ -135,25 +130,17 @@ func Routes(s *Service) []admin.Route {
 	return []admin.Route{Restore.Handle(s.restore), GetProgress.HandleRequest(s.progress)}
 }
 
-func (r Request) check() error {
-	switch {
-	case (r.Name == "") == (r.Backend == ""):
-		return outcome.Refuse("name either a user or mailbox, or a backend")
-	case r.Backend != "" && (r.To == "" || r.Only || r.Expunged || r.MessageID != "" || r.Into != ""):
-		return outcome.Refuse("the restore of a backend needs --to, and takes no other option than --at")
-	case max(len(r.Name), len(r.Into), len(r.MessageID)) > mbox.MaxNameLen:
-		return outcome.Refuse("a name or message ID has at most %d bytes", mbox.MaxNameLen)
-	}
-	return nil
-}
-
 func (s *Service) restore(ctx context.Context, req Request) (Report, error) {
 	notAdmin := admin.RequireAdmin(ctx, "restore a backend, or restore mail to another place")
-	if notAdmin != nil && req.Into+req.Backend+req.To != "" {
+	switch {
+	case notAdmin != nil && req.Into+req.Backend+req.To != "":
 		return Report{}, notAdmin
-	}
-	if err := req.check(); err != nil {
-		return Report{}, err
+	case (req.Name == "") == (req.Backend == ""):
+		return Report{}, outcome.Refuse("name either a user or mailbox, or a backend")
+	case req.Backend != "" && (req.To == "" || req.Only || req.Expunged || req.MessageID != "" || req.Into != ""):
+		return Report{}, outcome.Refuse("the restore of a backend needs --to, and takes no other option than --at")
+	case max(len(req.Name), len(req.Into), len(req.MessageID)) > mbox.MaxNameLen:
+		return Report{}, outcome.Refuse("a name or message ID has at most %d bytes", mbox.MaxNameLen)
 	}
 	if _, err := s.admin.Latest(ctx); err != nil {
 		return Report{}, err
@@ -176,15 +163,15 @@ func (s *Service) restore(ctx context.Context, req Request) (Report, error) {
 		return plan, nil
 	}
 
-	report, err := s.call(ctx, s.host.Node(plan.Node), o)
-	if err == nil {
+	reply := s.send(ctx, o, s.host.Node(plan.Node))[0]
+	if report := reply.Out; reply.Err == nil {
 		admin.Describe(ctx, cmp.Or(req.Backend, req.Name), fmt.Sprintf("%s to %s, saved %s, %s", admin.Count(report.Messages, "message"),
 			cmp.Or(string(report.Name), string(report.Server)), report.Saved.UTC().Format(time.RFC3339), admin.Count(len(report.Failures), "failure")))
 	}
-	return report, err
+	return reply.Out, reply.Err
 }
 
-// bestPlan returns the plan of the backup node with the newest fitting backup. Its Saved is zero if none has one.
+// bestPlan returns the plan of the backup node with the best fitting backup. Its Saved is zero if none has one.
 func (s *Service) bestPlan(ctx context.Context, o order) (best Report, _ error) {
 	nodes := s.cfg.Backups.Nodes()
 	if len(nodes) == 0 {
@@ -192,16 +179,12 @@ func (s *Service) bestPlan(ctx context.Context, o order) (best Report, _ error) 
 	}
 
 	o.Apply = false
-	ask := func(n fsm.Node) service.Reply[Report] {
-		report, err := s.call(ctx, n, o)
-		return service.Reply[Report]{Node: n, Out: report, Err: err}
-	}
 	var failed error
 	var warnings []string
-	for reply := range service.Parallel(nodes, ask) {
+	for _, reply := range s.send(ctx, o, nodes...) {
 		if reply.Err != nil {
 			failed, warnings = reply.Err, append(warnings, fmt.Sprintf("WARNING: %s may have a newer backup, but: %v", reply.Node.ID, reply.Err))
-		} else if reply.Out.Saved.After(best.Saved) {
+		} else if reply.Out.betterThan(best) {
 			best = reply.Out
 		}
 	}
@@ -213,16 +196,25 @@ func (s *Service) bestPlan(ctx context.Context, o order) (best Report, _ error) 
 	return best, nil
 }
 
-// call stops the work if ctx ends, which a link does not pass on.
-func (s *Service) call(ctx context.Context, node fsm.Node, o order) (Report, error) {
+// betterThan prefers the newer backup, unless that has only a few accounts of a backend, as after a move.
+func (r Report) betterThan(other Report) bool {
+	hasMost := func(r Report) bool { return !r.Saved.IsZero() && 2*r.Unsaved <= r.Accounts }
+	if hasMost(r) != hasMost(other) {
+		return hasMost(r)
+	}
+	return r.Saved.After(other.Saved)
+}
+
+// send runs an order on nodes. It stops their work if ctx ends, which a link does not pass on.
+func (s *Service) send(ctx context.Context, o order, nodes ...fsm.Node) []service.Reply[Report] {
 	o.ID = rand.Text()
-	report, err := callRestore.Call(ctx, s.host, node, o)
+	replies := callRestore.Collect(ctx, s.host, nodes, o)
 	if ctx.Err() != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), service.CallTimeout)
 		defer cancel()
-		_, _ = callStop.Call(ctx, s.host, node, o.ID) // otherwise it finishes, which does no harm
+		callStop.Collect(ctx, s.host, nodes, o.ID) // a node that misses this finishes, which does no harm
 	}
-	return report, err
+	return replies
 }
 
 func (s *Service) serveStop(_ context.Context, _ identity.Member, id string) (service.None, error) {
@@ -233,7 +225,9 @@ func (s *Service) serveStop(_ context.Context, _ identity.Member, id string) (se
 }
 
 func (s *Service) progress(ctx context.Context, r *http.Request, _ admin.None) (Progress, error) {
-	for _, reply := range callProgress.Collect(ctx, s.host, s.cfg.Backups.Nodes(), r.PathValue("id")) {
+	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
+	defer cancel()
+	for reply := range callProgress.Each(ctx, s.host, s.cfg.Backups.Nodes(), r.PathValue("id")) {
 		if reply.Err == nil {
 			return reply.Out, nil
 		}

@@ -26,11 +26,11 @@ const (
 // planMerge finds the messages that the account has in no folder.
 func (a *account) planMerge(ctx context.Context) error {
 	list := a.mapped()
-	for _, saved := range a.index.Folders {
-		list = append(list, a.destination(saved.Name))
-	}
 	for _, kept := range names.Deleted(a.v, a.ns, a.root) {
 		list = append(list, kept.Name)
+	}
+	for _, saved := range a.index.Folders {
+		list = append(list, a.destination(saved.Name))
 	}
 	if err := a.readLive(ctx, list...); err != nil {
 		return err
@@ -64,7 +64,7 @@ func (a *account) planMerge(ctx context.Context) error {
 	if err := a.scanAll(ctx); err != nil {
 		return err
 	}
-	if err := cmp.Or(a.pick(false), a.pick(true), a.marks.Err()); err != nil {
+	if err := cmp.Or(a.pick(inUse), a.pick(inDeletedFolder), a.pick(expunged), a.marks.Err()); err != nil {
 		return err
 	}
 
@@ -172,16 +172,23 @@ func (a *account) revive(saved cyrusadmin.Folder, name mbox.Name, partition stri
 
 func recordKey(f *folder, uid uint32) string { return fmt.Sprint(f.saved.Identity, " ", uid) }
 
-// pick chooses one record for each absent message, among those that were deleted when they were saved, or among the others.
-func (a *account) pick(deleted bool) error {
+// How a message was saved, in the order of preference. One that was moved is also expunged in its earlier folder.
+const (
+	inUse = iota
+	inDeletedFolder
+	expunged
+)
+
+// pick chooses one record for each absent message, among those that were saved in one way.
+func (a *account) pick(how int) error {
 	for _, f := range a.folders {
 		var err error
 		switch {
-		case f.exact && !deleted:
+		case f.exact && how == inUse:
 			err = a.planExact(f)
-		case !f.exact && (!deleted || a.Expunged || a.matches != nil):
+		case !f.exact && (how == inUse && !a.ns.IsDeleted(f.saved.Name) || how != inUse && (a.Expunged || a.matches != nil)):
 			err = a.messages(f, func(m mailrepo.Message) error {
-				fits := m.Stored && (m.Expunged() || a.ns.IsDeleted(f.saved.Name)) == deleted && (a.matches == nil || a.matches[m.GUID])
+				fits := m.Stored && m.Expunged() == (how == expunged) && (a.matches == nil || a.matches[m.GUID])
 				if fits && a.marks.Get(m.GUID) == 0 {
 					a.marks.Set(m.GUID, wanted)
 					a.marks.Set(recordKey(f, m.UID), 1)
@@ -239,13 +246,7 @@ func (a *account) merge(ctx context.Context) error {
 	if err := a.scanAll(ctx); err != nil {
 		return err
 	}
-
-	for _, f := range a.folders {
-		if err := a.mergeFolder(ctx, f); err != nil {
-			return fmt.Errorf("%s: %w", f.Name, err)
-		}
-	}
-	return a.c.Unstage(ctx)
+	return a.writeFolders(ctx, a.mergeFolder)
 }
 
 func (a *account) mergeFolder(ctx context.Context, f *folder) error {

@@ -47,11 +47,11 @@ func (t *task) reusedUnread(root mbox.Name, e mailrepo.Entry) bool {
 	if !root.IsInbox() || !e.Saved.Before(e.Run) {
 		return false
 	}
-	v, err := t.savedMap()
+	saved, err := t.savedMap()
 	if err != nil {
 		t.note("WARNING: the map in the backup cannot be read, so a reused login name may not be noticed: %v", err)
 		return false
 	}
-	same, known := recordedInbox(v, root, e)
+	same, known := recordedInbox(saved.View(), root, e)
 	return known && !same
 }

@@ -105,16 +105,10 @@ func (a *account) placeSaved() (map[mbox.Name]*folder, error) {
 // checkNoDeletedCopy refuses an account that can be undeleted. That is newer, and Cyrus would refuse its unique ID.
 func (a *account) checkNoDeletedCopy(ctx context.Context) error {
 	for _, kept := range names.Deleted(a.v, a.ns, a.root) {
-		if kept.Original != a.root || a.record.State != mbox.Absent || a.v.Standby(kept.Location.Server()) {
+		if kept.Original != a.root || a.record.State != mbox.Absent {
 			continue
 		}
-		c, err := a.admin.Dial(ctx, kept.Location.Server())
-		if err != nil {
-			return err
-		}
-		states, err := c.States(ctx, []mbox.Name{kept.Name})
-		c.Close()
-		if err != nil || len(states) > 0 && states[0].Identity() == a.entry.Identity {
+		if id, err := a.liveIdentity(ctx, kept.Name); err != nil || id == a.entry.Identity {
 			return cmp.Or(err, outcome.Refuse("Cyrus still has the deleted %s: use %s", a.root, admin.Suggest("mailbox undelete", a.root)))
 		}
 	}
@@ -122,7 +116,8 @@ func (a *account) checkNoDeletedCopy(ctx context.Context) error {
 }
 
 func (a *account) recreate(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{a.block, a.createRoots, a.stage, a.fillAll, a.restoreSettings, a.skipUIDs, a.release} {
+	fillAll := func(ctx context.Context) error { return a.writeFolders(ctx, a.fill) }
+	for _, step := range []func(context.Context) error{a.block, a.createRoots, a.stage, fillAll, a.restoreSettings, a.skipUIDs, a.release} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -198,15 +193,6 @@ func (a *account) createRoots(ctx context.Context) error {
 		partitions[f.goal.Partition] = true
 	}
 	return nil
-}
-
-func (a *account) fillAll(ctx context.Context) error {
-	for _, f := range a.folders {
-		if err := a.fill(ctx, f); err != nil {
-			return fmt.Errorf("%s: %w", f.Name, err)
-		}
-	}
-	return a.c.Unstage(ctx)
 }
 
 // renamed returns the present name of a mailbox that the backup refers to.
@@ -339,20 +325,20 @@ func (a *account) release(ctx context.Context) error {
 func (a *account) register(ctx context.Context, v *fsm.View, folders ...cyrusadmin.Folder) error {
 	by := pairjob.Session(a.host, a.server)
 	by.Identity, by.Flags = "mail-restore", mbox.Takeover|mbox.Permissive
+	var writes []mbox.Write
 	for _, f := range folders {
-		record, exists := v.Get(f.Name)
-		if exists && !record.Missing && record.Location.Server() == a.server {
-			continue
-		}
-
-		w := mbox.Write{Kind: mbox.Activate, Name: f.Name, Location: mbox.At(a.server, f.Partition), ACL: f.ACL, IfIndex: cmp.Or(record.Index, mbox.IfAbsent), By: by}
-		verdicts, err := a.host.Write(ctx, []mbox.Write{w})
-		if err != nil {
-			return err
-		}
-		if now, _ := a.host.State().Get(f.Name); verdicts[0].Outcome != mbox.Done && (!exists || now.Location != w.Location) && f.Name == a.root {
-			return fmt.Errorf("the record of %s has just changed", f.Name)
+		if record, exists := v.Get(f.Name); !exists || record.Missing || record.Location.Server() != a.server {
+			writes = append(writes, mbox.Write{Kind: mbox.Activate, Name: f.Name, Location: mbox.At(a.server, f.Partition), ACL: f.ACL,
+				IfIndex: cmp.Or(record.Index, mbox.IfAbsent), By: by})
 		}
 	}
-	return nil
+
+	verdicts, err := a.host.Write(ctx, writes)
+	now, _ := a.host.State().Get(a.root)
+	for i, verdict := range verdicts {
+		if w := writes[i]; w.Name == a.root && verdict.Outcome != mbox.Done && (w.IfIndex == mbox.IfAbsent || now.Location != w.Location) {
+			return fmt.Errorf("the record of %s has just changed", a.root)
+		}
+	}
+	return err
 }

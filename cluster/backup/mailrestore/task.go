@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -33,14 +34,12 @@ type task struct {
 	ns   mbox.Namespace
 	repo *mailrepo.Repository
 	// newest has the entries of the latest run, by ID and by name.
-	newest map[string]mailrepo.Entry
-	named  map[mbox.Name]mailrepo.Entry
-	// savedMap is the map of the latest run.
-	savedMap func() (*fsm.View, error)
+	newest   map[string]mailrepo.Entry
+	named    map[mbox.Name]mailrepo.Entry
+	savedMap func() (*fsm.Machine, error) // of that run
 
-	floor   cyrussync.Floor
-	floorMu sync.Mutex
-	stored  uint32 // the floor that this task has stored
+	floor  cyrussync.Floor
+	stored uint32 // the floor that this task has stored, under floorMu
 
 	mu      sync.Mutex
 	report  Report
@@ -66,7 +65,9 @@ func (s *Service) serve(ctx context.Context, _ identity.Member, o order) (Report
 	if o.Backend != "" {
 		run = t.restoreBackend
 	}
-	if err := t.open(ctx); err != nil {
+	if err := t.open(ctx); errors.Is(err, mailrepo.ErrNoRun) && !o.Apply { // another node may have a backup
+		return Report{}, nil
+	} else if err != nil {
 		return Report{}, err
 	}
 	err := run(ctx)
@@ -89,44 +90,60 @@ func (s *Service) serve(ctx context.Context, _ identity.Member, o order) (Report
 }
 
 func (t *task) open(ctx context.Context) (err error) {
-	v, err := t.admin.Latest(ctx)
-	if err != nil {
+	t.report = Report{Node: t.host.ID, Folders: []RestoredFolder{}}
+	if _, err := t.admin.Latest(ctx); err != nil {
 		return err
 	}
 	if t.repo, err = t.cfg.Backups.Repository(ctx); err != nil {
 		return err
 	}
-	run, err := t.repo.Latest(ctx, t.host.Now())
+	run, err := ReadableRun(ctx, t.repo, time.Time{}, t.note)
 	if err != nil {
 		return err
 	}
 
-	t.report = Report{Node: t.host.ID, Folders: []RestoredFolder{}}
 	t.newest, t.named = map[string]mailrepo.Entry{}, map[mbox.Name]mailrepo.Entry{}
 	for _, e := range run.Accounts {
 		if e.Index != "" {
 			t.newest[e.ID], t.named[e.Name] = e, e
 		}
 	}
-	t.savedMap = sync.OnceValues(func() (*fsm.View, error) { return t.readMap(ctx, run.Time) })
+	t.savedMap = sync.OnceValues(func() (*fsm.Machine, error) {
+		file, err := t.repo.OpenMap(ctx, run.Time)
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		return fsm.ReadSnapshot(file)
+	})
 
 	floor, err := t.repo.UIDFloor(ctx)
-	t.floor.Stored = max(floor, v.UIDFloor())
+	t.floor.Stored = max(floor, t.host.State().UIDFloor())
+	if errors.Is(err, mailrepo.ErrCorrupt) {
+		t.note("WARNING: if an earlier cluster has restored this mail too, UIDs may repeat: %v", err)
+		return nil
+	}
 	return err
 }
 
-func (t *task) readMap(ctx context.Context, run time.Time) (*fsm.View, error) {
-	file, err := t.repo.OpenMap(ctx, run)
-	if err != nil {
-		return nil, err
+// ReadableRun returns the last run up to a time, or the newest for zero. It skips corrupt ones, and calls warn for each.
+func ReadableRun(ctx context.Context, repo *mailrepo.Repository, at time.Time, warn func(string, ...any)) (*mailrepo.Run, error) {
+	find := repo.RunAt
+	if at.IsZero() {
+		find, at = repo.Latest, time.Now()
 	}
-	defer file.Close()
+	run, err := find(ctx, at)
+	if !errors.Is(err, mailrepo.ErrCorrupt) {
+		return run, err
+	}
 
-	m, err := fsm.ReadSnapshot(file)
-	if err != nil {
-		return nil, err
+	times, failed := repo.Runs(ctx)
+	until, _ := mailrepo.SplitRuns(times, at)
+	if len(until) < 2 {
+		return nil, cmp.Or(failed, err)
 	}
-	return m.View(), nil
+	warn("WARNING: a run is skipped: %v", err)
+	return ReadableRun(ctx, repo, until[len(until)-2], warn)
 }
 
 // confirm fingerprints the plan, and reports whether to apply it. The parts must stay the same for a repetition.
@@ -217,14 +234,15 @@ func (t *task) fail(name mbox.Name, err error) {
 	t.list(&t.report.Failures, fmt.Sprintf("%s: %v", name, err))
 }
 
-func (t *task) list(lines *[]string, line string) {
+func (t *task) list(lines *[]string, more ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	switch n := len(*lines); {
-	case n == maxListed:
-		*lines = append(*lines, "More are not listed.")
-	case n < maxListed && !slices.Contains(*lines, line):
-		*lines = append(*lines, fmt.Sprintf("%.2000s", line))
+	for _, line := range more {
+		if n := len(*lines); n == maxListed {
+			*lines = append(*lines, "More are not listed.")
+		} else if n < maxListed && !slices.Contains(*lines, line) {
+			*lines = append(*lines, fmt.Sprintf("%.2000s", line))
+		}
 	}
 }

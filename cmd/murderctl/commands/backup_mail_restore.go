@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,7 +13,6 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backup/mailrestore"
 	"murder/cmd/murderctl/output"
-	"murder/internal/sleep"
 	"murder/internal/spool"
 )
 
@@ -45,10 +43,10 @@ func newMailRestore(c *ctl) *cobra.Command {
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch req.Name = optionalArg(args); {
-		case *onlyMap && direct.given() && req == mailrestore.Request{}:
-			return c.restoreSavedMap(cmd, direct, *yes)
+		case *onlyMap && direct.given() && req == mailrestore.Request{At: req.At}:
+			return c.restoreSavedMap(cmd, direct, req.At, *yes)
 		case *onlyMap || direct.given():
-			return usageError{errors.New("--map and --repository need each other, and take no name or selection")}
+			return usageError{errors.New("--map and --repository need each other, and take no other selection than --at")}
 		case (req.Name == "") == (req.Backend == ""):
 			return usageError{errors.New("give either NAME or --backend")}
 		}
@@ -57,12 +55,12 @@ func newMailRestore(c *ctl) *cobra.Command {
 	return cmd
 }
 
-func (c *ctl) restoreSavedMap(cmd *cobra.Command, direct *repositoryFlags, yes bool) error {
+func (c *ctl) restoreSavedMap(cmd *cobra.Command, direct *repositoryFlags, at time.Time, yes bool) error {
 	repo, err := direct.open(cmd.Context())
 	if err != nil {
 		return err
 	}
-	run, err := repo.Latest(cmd.Context(), time.Now())
+	run, err := mailrestore.ReadableRun(cmd.Context(), repo, at, func(format string, args ...any) { cmd.PrintErrf(format+"\n", args...) })
 	if err != nil {
 		return err
 	}
@@ -82,8 +80,12 @@ func (c *ctl) restoreSavedMap(cmd *cobra.Command, direct *repositoryFlags, yes b
 }
 
 func (c *ctl) restoreMail(cmd *cobra.Command, req mailrestore.Request, yes bool) error {
-	report, err := c.callMailRestore(cmd, req)
-	if err != nil {
+	var report mailrestore.Report
+	call := func(ctx context.Context, client *admin.Client, _ func()) (err error) {
+		report, err = mailrestore.Restore.Call(ctx, client, req)
+		return err
+	}
+	if err := c.stream(cmd, c.timeout, call); err != nil {
 		return err
 	}
 
@@ -101,58 +103,28 @@ func (c *ctl) restoreMail(cmd *cobra.Command, req mailrestore.Request, yes bool)
 	}
 
 	req.Apply, req.Fingerprint = true, report.Fingerprint
-	stop := c.showRestoreProgress(cmd, report)
-	report, err = c.callMailRestore(cmd, req)
-	if stop(); err != nil {
+	planned := report
+	if err := c.streamWithProgress(cmd, c.timeout, func() { c.showRestoreProgress(cmd, planned) }, call); err != nil {
 		return err
 	}
 
-	var lines []string
-	for _, note := range report.Notes {
-		if note = admin.Printable(note); !strings.Contains(plan.Summary, note) {
-			lines = append(lines, note)
-		}
-	}
-	lines = append(lines, fmt.Sprintf("restored %s on %s", describeRestored(report.Progress), report.Server))
-	errs := []error{c.show(cmd, report, output.Table{Foot: strings.Join(lines, "\n")})}
+	// The notes of the plan are repeated, because that has long scrolled away, and scripts may keep only this.
+	result := printableLines(append(report.Notes, fmt.Sprintf("restored %s on %s", describeRestored(report.Progress), report.Server)))
+	errs := []error{c.show(cmd, report, output.Table{Foot: result})}
 	for _, failure := range report.Failures {
 		errs = append(errs, errors.New("not restored: "+admin.Printable(failure)))
 	}
 	return errors.Join(errs...)
 }
 
-func (c *ctl) callMailRestore(cmd *cobra.Command, req mailrestore.Request) (report mailrestore.Report, err error) {
-	progress := cmd
-	if req.Apply { // which has better lines than "still working"
-		progress = new(cobra.Command)
-		progress.SetContext(cmd.Context())
-		progress.SetErr(io.Discard)
-	}
-	err = c.stream(progress, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {
-		report, err = mailrestore.Restore.Call(ctx, client, req)
+func (c *ctl) showRestoreProgress(cmd *cobra.Command, plan mailrestore.Report) {
+	_ = c.ask(cmd, func(ctx context.Context, client *admin.Client) error { // the restore reports its own failure
+		done, err := mailrestore.GetProgress.At(plan.Fingerprint).Do(ctx, client)
+		if err == nil {
+			cmd.PrintErrf("so far %s, of %s\n", describeRestored(done), describeRestored(plan.Progress))
+		}
 		return err
 	})
-	return report, err
-}
-
-func (c *ctl) showRestoreProgress(cmd *cobra.Command, plan mailrestore.Report) (stop func()) {
-	ctx, cancel := context.WithCancel(cmd.Context())
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for pause := 2 * time.Second; sleep.For(ctx, pause); pause = 10 * time.Second {
-			_ = c.ask(cmd, func(ctx context.Context, client *admin.Client) error { // the restore reports its own failure
-				done, err := mailrestore.GetProgress.At(plan.Fingerprint).Do(ctx, client)
-				if err == nil {
-					cmd.PrintErrf("so far %s, of %s\n", describeRestored(done), describeRestored(plan.Progress))
-				}
-				return err
-			})
-		}
-	})
-	return func() {
-		cancel()
-		wg.Wait()
-	}
 }
 
 func describeRestored(p mailrestore.Progress) string {
@@ -172,7 +144,7 @@ func mailRestorePlan(req mailrestore.Request, r mailrestore.Report) admin.Plan {
 	case req.Backend != "":
 		lines = append(lines, req.Backend+" has no account left to restore.")
 	case len(r.Folders) == 0:
-		lines = append(lines, fmt.Sprintf("%s lacks nothing of it. For mail that was deleted earlier, use --expunged or --at.", r.Name))
+		lines = append(lines, fmt.Sprintf("%s gets no mail from it. For mail that was deleted earlier, use --expunged or --at.", r.Name))
 	}
 	for _, f := range r.Folders {
 		switch mail := describeRestored(mailrestore.Progress{Messages: f.Messages, Bytes: f.Bytes}); {
@@ -183,10 +155,12 @@ func mailRestorePlan(req mailrestore.Request, r mailrestore.Report) admin.Plan {
 			lines = append(lines, fmt.Sprintf("%s gets back %s", f.Name, mail))
 		}
 	}
+	return admin.Plan{Subject: req.Name + req.Backend, Fingerprint: r.Fingerprint, Summary: printableLines(append(lines, r.Notes...))}
+}
 
-	lines = append(lines, r.Notes...)
-	for i, line := range lines {
-		lines[i] = admin.Printable(line)
+func printableLines(lines []string) (text string) {
+	for _, line := range lines {
+		text += admin.Printable(line) + "\n"
 	}
-	return admin.Plan{Subject: req.Name + req.Backend, Fingerprint: r.Fingerprint, Summary: strings.Join(lines, "\n")}
+	return strings.TrimSpace(text)
 }

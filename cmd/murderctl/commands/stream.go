@@ -18,6 +18,12 @@ import (
 // a long answer may take as long as it likes while it comes. f calls the function given for each part; that the
 // node is at work on the answer counts as well.
 func (c *ctl) stream(cmd *cobra.Command, silence time.Duration, f func(context.Context, *admin.Client, func()) error) error {
+	begun := time.Now()
+	return c.streamWithProgress(cmd, silence, func() { cmd.PrintErrf("still working after %v\n", time.Since(begun).Round(time.Second)) }, f)
+}
+
+// streamWithProgress is stream, and calls progress whenever the node reports that it is at work.
+func (c *ctl) streamWithProgress(cmd *cobra.Command, silence time.Duration, progress func(), f func(context.Context, *admin.Client, func()) error) error {
 	client, err := c.client()
 	if err != nil {
 		return usageError{err}
@@ -29,10 +35,9 @@ func (c *ctl) stream(cmd *cobra.Command, silence time.Duration, f func(context.C
 	timer := time.AfterFunc(silence, func() { cancel(errSilent) })
 	defer timer.Stop()
 	arrived := func() { timer.Reset(silence) }
-	begun := time.Now()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: func(int, textproto.MIMEHeader) error {
 		arrived()
-		fmt.Fprintf(cmd.ErrOrStderr(), "still working after %v\n", time.Since(begun).Round(time.Second))
+		progress()
 		return nil
 	}})
 	err = f(ctx, client, arrived)
