@@ -175,7 +175,7 @@ func (t *task) recreateAll(ctx context.Context, roots []mbox.Name, saved map[mbo
 		group.Go(func() error {
 			err := t.recreateOne(work, root, saved[root])
 			if err == nil || work.Err() != nil {
-				return nil
+				return work.Err()
 			}
 
 			t.host.Log.Warn("an account could not be restored", "mailbox", root, "err", err)
