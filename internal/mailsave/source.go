@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// connections overlap the waits of Cyrus, which reads one file at a time, and rewrites its proc file twice for each command
-	// (imapd.c, cmdloop).
-	connections = 4
+	// More connections overlap the waits of Cyrus, which reads one file at a time, and rewrites its proc file twice for each command
+	// (imapd.c, cmdloop). They also take more CPU time from deliveries, so only a run without a rate limit has them.
+	limitedConnections, unlimitedConnections = 2, 4
 	// maxFailures in a row make a connection give up, so that a hung backend does not cost a timeout for each account.
 	maxFailures = 3
 )
@@ -44,6 +44,11 @@ func (s *source) saveAll(ctx context.Context, roots []mbox.Name) {
 		queue <- root
 	}
 	close(queue)
+
+	connections := limitedConnections
+	if s.Rate == 0 {
+		connections = unlimitedConnections
+	}
 
 	var workers sync.WaitGroup
 	stopped := make([]error, min(connections, len(roots)))
