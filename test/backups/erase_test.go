@@ -245,8 +245,9 @@ func TestEraseOfAUserWhoIsOnlyInBackups(t *testing.T) {
 	s := startSite(t, siteOptions{Pair: true, Cyrus: cyrus.Options{Conf: map[string][]string{"": {"delete_mode: immediate"}}}})
 	s.fill(t, s.be1, "u1", "erased")
 	s.fill(t, s.be1, "u2", "kept")
-	for _, name := range []string{"user.u1.Old", "user.u2.Old"} { // Cyrus does not report an immediate deletion
-		s.ctl(t, "mailbox", "remove-record", name, "--yes")
+	if cyrus.AtLeast(t, 3, 6) { // it does not report an immediate deletion
+		s.ctl(t, "mailbox", "remove-record", "user.u1.Old", "--yes")
+		s.ctl(t, "mailbox", "remove-record", "user.u2.Old", "--yes")
 	}
 	s.backUp(t)
 	s.ctl(t, "mailbox", "delete", "u1", "--permanent", "--yes")
