@@ -11,7 +11,7 @@ const floorName = "uid-floor.zst.age"
 
 // UIDFloor returns the number that SetUIDFloor has stored, or 0.
 func (r *Repository) UIDFloor(ctx context.Context) (floor uint32, _ error) {
-	err := r.readJSON(ctx, floorName, &floor)
+	err := readJSON(ctx, r, floorName, &floor)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
@@ -20,5 +20,5 @@ func (r *Repository) UIDFloor(ctx context.Context) (floor uint32, _ error) {
 
 // SetUIDFloor records which UIDs restores have used, for a cluster that replaces a lost one. It needs no TakeOver.
 func (r *Repository) SetUIDFloor(ctx context.Context, floor uint32) error {
-	return r.writeJSON(ctx, floorName, floor)
+	return writeJSON(ctx, r, floorName, &floor)
 }

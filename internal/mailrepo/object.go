@@ -220,11 +220,11 @@ func (o *objectReader) members(each func(name string, data io.Reader) error) err
 	}
 }
 
-func (r *Repository) writeJSON(ctx context.Context, name string, value any) error {
+func writeJSON[T Run | Health | uint32](ctx context.Context, r *Repository, name string, value *T) error {
 	return r.write(ctx, name, func(w io.Writer) error { return json.NewEncoder(w).Encode(value) })
 }
 
-func (r *Repository) readJSON(ctx context.Context, name string, value any) error {
+func readJSON[T Run | Health | uint32](ctx context.Context, r *Repository, name string, value *T) error {
 	return r.read(ctx, name, func(o *objectReader) error {
 		text, err := io.ReadAll(o)
 		return o.explain(cmp.Or(err, json.Unmarshal(text, value)))

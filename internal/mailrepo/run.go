@@ -89,7 +89,7 @@ func (r *Repository) ReadRun(ctx context.Context, t time.Time) (*Run, error) {
 		return nil, err
 	}
 	run := new(Run)
-	if err := r.readJSON(ctx, runsDir+formatTime(t)+runSuffix, run); err != nil {
+	if err := readJSON(ctx, r, runsDir+formatTime(t)+runSuffix, run); err != nil {
 		return nil, err
 	}
 
@@ -161,7 +161,7 @@ func (r *Repository) WriteRun(ctx context.Context, run *Run, saveMap func(io.Wri
 	if err := r.write(ctx, runsDir+formatTime(run.Time)+mapSuffix, saveMap); err != nil {
 		return fmt.Errorf("saving the map: %w", err)
 	}
-	return r.writeJSON(ctx, runsDir+formatTime(run.Time)+runSuffix, run)
+	return writeJSON(ctx, r, runsDir+formatTime(run.Time)+runSuffix, run)
 }
 
 // OpenMap returns a run's backup of the map.

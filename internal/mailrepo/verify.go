@@ -38,7 +38,7 @@ type Health struct {
 
 // Health returns the zero value if nothing has been recorded, or if the record is corrupt.
 func (r *Repository) Health(ctx context.Context) (h Health, _ error) {
-	err := r.readJSON(ctx, healthName, &h)
+	err := readJSON(ctx, r, healthName, &h)
 	if errors.Is(err, ErrCorrupt) {
 		return Health{}, nil
 	}
@@ -54,7 +54,7 @@ func (r *Repository) changeHealth(ctx context.Context, change func(*Health)) err
 	}
 
 	change(&h)
-	return r.writeJSON(ctx, healthName, &h)
+	return writeJSON(ctx, r, healthName, &h)
 }
 
 func (h *Health) add(faults []Fault) {
