@@ -56,13 +56,14 @@ PAIR_RELEASES ?= 3.6 3.10
 # What the tests with real Cyrus and real clients need from Debian.
 DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bin libsasl2-modules \
 	libsasl2-modules-db swaks curl python3 util-linux isync offlineimap3 neomutt bsdutils \
-	postfix fetchmail mpop getmail6 sieve-connect cyrus-nntpd tin libgnutls-dane0 libidn12 \
+	postfix fetchmail mpop getmail6 sieve-connect cyrus-nntpd tin libgnutls-dane0 libidn12 libspf2-2 \
 	slapd postgresql mariadb-server pgbouncer krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit \
 	iproute2 strace openssl procps mmdebstrap haproxy nftables cyrus-replication cyrus-caldav python3-caldav vdirsyncer chromium \
 	ipmitool openipmi libvirt-clients python3-pexpect python3-pycurl btrfs-progs xfsprogs age zstd jq
 
 # Debian lets Exim stand beside no other MTA, so it is unpacked, not installed.
-EXIM = bin/exim/usr/sbin/exim4
+# Only the heavy build has the dovecot driver.
+EXIM = bin/exim/usr/share/doc/exim4-daemon-heavy
 # fence-agents depends on the SDKs of several clouds, so it is unpacked too. The tested agents need only pexpect and pycurl.
 FENCE_AGENTS = bin/fence-agents/usr/sbin/fence_dummy
 PROMTOOL = bin/prometheus/usr/bin/promtool
@@ -141,7 +142,7 @@ unpack = @d=$$(mktemp -d) && chmod 755 $$d && (cd $$d && apt-get download -qq $(
 	mkdir -p $(2) && dpkg -x $$d/*.deb $(2) && rm -rf $$d
 
 $(EXIM):
-	$(call unpack,exim4-daemon-light,bin/exim)
+	$(call unpack,exim4-daemon-heavy,bin/exim)
 
 $(FENCE_AGENTS):
 	$(call unpack,fence-agents,bin/fence-agents)

@@ -54,6 +54,7 @@ type Config struct {
 	HTTP        HTTP        `toml:"http" doc:"The frontend for CalDAV, CardDAV and JMAP ([setup](../guides/calendars.md)). It is off until it has an address to listen on."`
 	LMTP        LMTP        `toml:"lmtp" doc:"Delivery from the MTA."`
 	Socketmap   Socketmap   `toml:"socketmap" doc:"Recipient and transport lookups for Postfix and Exim."`
+	SMTPAuth    SMTPAuth    `toml:"smtp_auth" doc:"SMTP AUTH for [Postfix](../../deploy/postfix/README.md#let-users-send-mail) and Exim, by Dovecot's authentication protocol. It is off until it has a socket."`
 	Trace       Trace       `toml:"trace" doc:"A frontend's [records of deliveries](diagnostics.md#what-is-recorded), for murderctl trace."`
 }
 
@@ -431,6 +432,7 @@ func Default(role string) *Config {
 			Socket: Socket{Mode: "0660"}, Trace: true, IdleTimeout: seconds(300), DataTimeout: seconds(180), HandlingTimeout: seconds(540),
 			EnvelopeTimeout: seconds(60), OutcomeTimeout: seconds(300)},
 		Trace:     Trace{Keep: seconds(7 * 24 * 3600), MaxSize: 1 << 30},
+		SMTPAuth:  SMTPAuth{MaxConnections: 1000},
 		Socketmap: Socketmap{MaxConnections: 1000, Socket: Socket{Mode: "0660"}},
 	}
 	switch role {

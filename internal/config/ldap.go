@@ -10,7 +10,7 @@ type LDAP struct {
 	BindDN         string   `toml:"bind_dn" doc:"Service account that searches for users. Empty: search anonymously."`
 	PasswordFile   string   `toml:"bind_password_file" doc:"File with the password of bind_dn. Read again for each new connection."`
 	Base           string   `toml:"base" doc:"Subtree that holds the users."`
-	Filter         string   `toml:"filter" doc:"Finds a user by login name and by mailbox name. %u is the name, %n the name without domain, %d the domain, %s the protocol (imap, pop3, sieve, http)."`
+	Filter         string   `toml:"filter" doc:"Finds a user by login name and by mailbox name. %u is the name, %n the name without domain, %d the domain, %s the protocol (imap, pop3, sieve, http, smtp)."`
 	Domains        []string `toml:"domains" doc:"Domains of its users, if filter finds them by %n without comparing the domain. No other domain then selects a mailbox or matches in a token, certificate or app password. \"*\" is any."`
 	Name           string   `toml:"name" doc:"Attribute with the user's mailbox name. Of several values, the one in the DN is used. Default: the login name."`
 	AmbiguousNames bool     `toml:"allow_ambiguous_names" doc:"Accept a user whose name attribute has several values (the first is used) or has the same value as another user's. Either can open the wrong mailbox."`

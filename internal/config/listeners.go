@@ -52,6 +52,7 @@ func (c *Config) Proxies() map[string][]string {
 // Listens reports whether a protocol is configured to listen anywhere.
 func (c *Config) Listens(protocol string) bool {
 	return protocol == "socketmap" && len(c.Socketmap.Tables) > 0 ||
+		(protocol == "smtp_auth" || protocol == "smtp") && c.SMTPAuth.Socket != "" || // the section, and its logins
 		slices.ContainsFunc(c.Listeners(), func(l Listener) bool { return l.Protocol() == protocol && len(*l.Addrs) > 0 })
 }
 

@@ -390,6 +390,7 @@ func (c *Config) validateFrontends(k *checker) {
 		k.oneOf(key, name, "mailbox", "mailbox-strict", "transport", "transport-proxy", "backend")
 		k.addresses(key+".listen", c.Socketmap.Tables[name].Listen, true)
 	}
+	c.validateSMTPAuth(k)
 	c.validateFrontendListeners(k)
 }
 

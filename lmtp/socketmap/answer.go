@@ -47,6 +47,8 @@ func (s *Server) unknown() answer {
 func (s *Server) ask(ctx context.Context, table, key string) answer {
 	switch table {
 	case "mailbox", "mailbox-strict", "transport", "backend":
+	case "sasl-access":
+		return s.sender(ctx, key)
 	case "smmapd", "cyrus":
 		// Cyrus: smmapd ignores the map's name. Its manual uses these for Postfix and Sendmail (setup-postfix.rst, setup-sendmail.rst).
 		table = "mailbox"

@@ -10,6 +10,6 @@
 // Maps, by the name in the request: mailbox and mailbox-strict (existence; strict wants the addressed
 // folder too), transport (the backend's LMTP address, or a frontend's during a move and with
 // synchronous replication), transport-proxy (a fixed value for all that
-// exist), backend (the server of a user). smmapd and cyrus are aliases of mailbox.
+// exist), backend (the server of a user), sasl-access (users who may not send). smmapd and cyrus are aliases of mailbox.
 // Known gap: no quota, which the map does not hold.
 package socketmap

@@ -52,6 +52,8 @@ type Config struct {
 	OwnTransport string
 	// Synchronous reports whether mail for a server must pass a frontend, which waits for its replica; nil for never.
 	Synchronous func(mbox.Server) bool
+	// CheckSender is as auth.Mechanisms.CheckSender; nil leaves out the map sasl-access.
+	CheckSender func(ctx context.Context, user string) error
 	// DeferUnknown answers temporarily for recipients that are not there, for the time of a migration, as
 	// lmtp.Config has it: an MTA that asks here first would bounce what LMTP defers.
 	DeferUnknown bool

@@ -35,7 +35,7 @@ func (w *world) startPostfix(t *testing.T, replace ...string) *postfix {
 	cyrus.Require(t, "postfix", "postmap", "postqueue")
 	p := &postfix{t: t, dir: filepath.Join(w.dir, "postfix"), smtp: w.smtp()}
 	for _, dir := range []string{p.dir, p.dir + "/queue", p.dir + "/data"} {
-		if err := os.Mkdir(dir, 0o755); err != nil {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -48,7 +48,7 @@ func newUserAppAdd(c *ctl, file *string) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&label, "label", "", "name of the device or client, shown in the log, such as `phone`")
-	cmd.Flags().StringVar(&protocol, "protocol", "", "only for this `protocol`: imap, pop3, sieve or http")
+	cmd.Flags().StringVar(&protocol, "protocol", "", "only for this `protocol`: imap, pop3, sieve, http or smtp")
 	return cmd
 }
 
@@ -60,8 +60,8 @@ func sameUser(canonical func(string) (string, error), a, b string) bool {
 }
 
 func knownProtocol(name string) error {
-	if !slices.Contains([]string{"", "imap", "pop3", "sieve", "http"}, name) {
-		return usageError{fmt.Errorf("unknown protocol %q: want imap, pop3, sieve or http", name)}
+	if !slices.Contains([]string{"", "imap", "pop3", "sieve", "http", "smtp"}, name) {
+		return usageError{fmt.Errorf("unknown protocol %q: want imap, pop3, sieve, http or smtp", name)}
 	}
 	return nil
 }

@@ -15,8 +15,9 @@ func newUserLock(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "lock USER --reason TEXT", Short: "Refuse a user's logins and close their sessions", Args: cobra.ExactArgs(1),
 		Long: "The lock holds on all frontends, for every protocol and credential, and for proxies and administrators\n" +
-			"who act as the user. Mail is still delivered, and the user's Sieve scripts still run. USER may be any\n" +
-			"login name or address of the user. Only administrators see the reason.",
+			"who act as the user. An MTA that uses smtp_auth.socket and the map sasl-access refuses the user's next\n" +
+			"message. Mail is still delivered, and the user's Sieve scripts still run. USER may be any login name or\n" +
+			"address of the user. Only administrators see the reason.",
 		Example: "  murderctl user lock jane --reason 'password phished, ticket 4711'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.User = args[0]

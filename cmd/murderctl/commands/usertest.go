@@ -67,7 +67,7 @@ func newUserTest(c *ctl) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&password, "password", false, "also check the password, prompted for or read from standard input")
 	cmd.Flags().StringVar(&token, "token", "", "check the OIDC token in this `file`")
-	cmd.Flags().StringVar(&q.Protocol, "protocol", "imap", "the `protocol` of the login: imap, pop3, sieve or http")
+	cmd.Flags().StringVar(&q.Protocol, "protocol", "imap", "the `protocol` of the login: imap, pop3, sieve, http or smtp")
 	return cmd
 }
 

@@ -104,7 +104,7 @@ func (d *daemon) openSocketmap(f frontend) (*service, error) {
 	srv, err := socketmap.New(socketmap.Config{
 		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, OwnTransport: ownTransport(d.cfg.LMTP.ListenTrusted), DeferUnknown: d.cfg.LMTP.DeferUnknown,
 		Domains: &d.domains, Synchronous: d.syncrep.Synchronous, Connections: c.MaxConnections, Recent: &d.userStatus.Recent,
-		Namespace: namespace(&d.cfg.Namespace), Allowed: allowed, Accounts: d.accounts, Logger: d.log, Metrics: d.scope,
+		Namespace: namespace(&d.cfg.Namespace), Allowed: allowed, Accounts: d.accounts, CheckSender: d.senderCheck(f.auth), Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {
 		return nil, err

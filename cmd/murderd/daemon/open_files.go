@@ -34,6 +34,7 @@ func fileDemands(c *config.Config) []openfiles.Demand {
 		{Protocol: "http", Clients: cmp.Or(c.HTTP.MaxConnections, def.HTTP.MaxConnections), Files: 2},
 		{Protocol: "lmtp", Clients: cmp.Or(c.LMTP.MaxConnections, def.LMTP.MaxConnections), Files: 3, Essential: true}, // with a spool file
 		{Protocol: "socketmap", Clients: cmp.Or(c.Socketmap.MaxConnections, def.Socketmap.MaxConnections), Files: 1, Essential: true},
+		{Protocol: "smtp_auth", Clients: c.SMTPAuth.MaxConnections, Files: 1},
 	}, func(d openfiles.Demand) bool { return !c.Listens(d.Protocol) })
 }
 

@@ -43,7 +43,7 @@ func (d *daemon) accountsOf(ctx context.Context, user string) (accounts []auth.A
 		return []auth.Account{{Name: d.canonicalUser(user)}}, nil
 	}
 
-	for _, protocol := range []string{"console", "imap", "pop3", "sieve", "lmtp", "nntp", "http"} {
+	for _, protocol := range []string{"console", "imap", "pop3", "sieve", "lmtp", "nntp", "http", "smtp"} {
 		if protocol != "console" && !d.cfg.Listens(protocol) {
 			continue
 		}

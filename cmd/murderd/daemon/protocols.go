@@ -38,6 +38,7 @@ var protocols = []struct {
 	{"http", (*daemon).openHTTP},
 	{"lmtp", (*daemon).openLMTP},
 	{"socketmap", (*daemon).openSocketmap},
+	{"smtp_auth", (*daemon).openSMTPAuth},
 }
 
 // frontend is what the protocols share, in addition to d.node and d.backends.

@@ -159,7 +159,8 @@ func unwritable(c *config.Config) (problems []error) {
 	check("backup.mail.repository", c.Backup.Mail.Repository, "write to")
 	check("lmtp.spool_dir", c.LMTP.SpoolDir, "write to")
 	check("users.saslauthd", c.Users.Saslauthd, "connect to")
-	sockets := map[string][]string{"admin.socket": {c.Admin.Socket}, "lmtp.listen": c.LMTP.Listen, "lmtp.listen_trusted": c.LMTP.ListenTrusted, "socketmap.listen": c.Socketmap.Listen}
+	sockets := map[string][]string{"admin.socket": {c.Admin.Socket}, "lmtp.listen": c.LMTP.Listen, "lmtp.listen_trusted": c.LMTP.ListenTrusted, "socketmap.listen": c.Socketmap.Listen,
+		"smtp_auth.socket": {c.SMTPAuth.Socket}}
 	for _, key := range slices.Sorted(maps.Keys(sockets)) {
 		for _, addr := range sockets[key] {
 			if strings.HasPrefix(addr, "/") {

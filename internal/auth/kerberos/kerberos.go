@@ -76,8 +76,8 @@ func (a *Acceptor) Mechanism() auth.Mechanism {
 	}
 }
 
-// services are the names in tickets. Cyrus: imapd, pop3d and timsieved call themselves so.
-var services = map[string]string{"imap": "imap", "pop3": "pop", "sieve": "sieve"}
+// services are the names in tickets. Cyrus: imapd, pop3d and timsieved call themselves so. RFC 4954 section 4 names smtp.
+var services = map[string]string{"imap": "imap", "pop3": "pop", "sieve": "sieve", "smtp": "smtp"}
 
 // load returns the keys of the keytab. While it cannot be read, as during a copy, the last good keys stay in use.
 func (a *Acceptor) load() (*keytab.Keytab, error) {

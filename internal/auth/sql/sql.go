@@ -167,7 +167,7 @@ func (a answer) passwordID() (sum uint64) {
 // HasPasswords reports whether a user has a password for any protocol of mail clients. A disabled row counts, because
 // its state may be that of the account.
 func (s *Source) HasPasswords(ctx context.Context, user string) (bool, error) {
-	for _, protocol := range []string{"imap", "pop3", "sieve", "http", "nntp"} {
+	for _, protocol := range []string{"imap", "pop3", "sieve", "http", "nntp", "smtp"} {
 		found, _, err := s.find(ctx, user, auth.Conn{Protocol: protocol})
 		if err != nil && !errors.Is(err, auth.ErrUnknownUser) {
 			return false, err
