@@ -138,7 +138,7 @@ func TestAnsibleFollowsTheExamples(t *testing.T) {
 	}
 	for example, copied := range map[string]string{
 		"haproxy/haproxy.cfg": "templates/haproxy.cfg.j2", "haproxy/mta.cfg": "templates/haproxy.cfg.j2",
-		"postfix/main.cf": "vars/main.yml", "postfix/master.cf": "tasks/postfix.yml",
+		"postfix/main.cf": "vars/main.yml", "postfix/master.cf": "tasks/postfix.yml", "postfix/submission.cf": "tasks/postfix.yml",
 	} {
 		text := read("ansible/roles/murder/" + copied)
 		for line := range strings.Lines(read(example)) {

@@ -26,6 +26,7 @@ func TestAnsible(t *testing.T) {
 		node.until("Through Postfix.", curl("jane", "'INBOX;MAILINDEX=1'"))
 		node.until("", "ls /var/backups/murder/*")
 	})
+	s.step("a lock stops a user who is sending", func() { s.checkSubmission(node) })
 	s.step("the mail is backed up", func() { s.checkBackup("c1") })
 
 	mail := startTraffic(s.control, "c2.example.org")

@@ -32,6 +32,7 @@ murder_balancers:
 murder_mtas:
   hosts:
     edge[1:2].example.org:
+    # f[1:2].example.org: # so that users can send mail there, on port 587
 
 murder_backends:
   hosts:

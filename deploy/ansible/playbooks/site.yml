@@ -21,6 +21,8 @@
       ansible.builtin.import_role: {name: murder.cluster.murder, tasks_from: existing}
     - name: Distribute the secrets
       ansible.builtin.import_role: {name: murder.cluster.murder, tasks_from: secrets}
+    - name: Prepare SMTP AUTH
+      ansible.builtin.import_role: {name: murder.cluster.murder, tasks_from: submission}
     - name: Configure
       ansible.builtin.import_role: {name: murder.cluster.murder, tasks_from: node}
 

@@ -48,6 +48,8 @@ murder_backup_key: "{{ inventory_dir }}/backup.key"
 # The domains that the MTAs accept mail for, and more settings for their main.cf.
 murder_domains: []
 murder_postfix_settings: {}
+# Whether users can send mail on port 587 of each MTA that is also a frontend.
+murder_submission: true
 # The address on which load balancers listen.
 murder_balancer_bind: "*"
 

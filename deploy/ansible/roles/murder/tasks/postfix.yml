@@ -16,6 +16,34 @@
           {% endif %}
       notify: Reload Postfix
 
+    - name: Add or remove the submission service
+      ansible.builtin.blockinfile:
+        path: /etc/postfix/master.cf
+        marker: "# {mark} murder.cluster submission"
+        state: "{{ 'present' if murder_serves_submission else 'absent' }}"
+        block: >-
+          {{ murder_submission_service | replace(' y ', ' y ' if murder_package_manager == 'apt' else ' n ')
+             | replace('/etc/murder/tls/cert.pem', murder_settings.tls.cert_file) | replace('/etc/murder/tls/key.pem', murder_settings.tls.key_file)
+             if murder_serves_submission else '' }}
+      vars:
+        # Only Debian prepares a chroot.
+        murder_submission_service: |
+          submission inet n       -       y       -       -       smtpd
+              -o syslog_name=postfix/submission
+              -o smtpd_tls_security_level=encrypt
+              -o smtpd_tls_cert_file=/etc/murder/tls/cert.pem
+              -o smtpd_tls_key_file=/etc/murder/tls/key.pem
+              -o smtpd_sasl_auth_enable=yes
+              -o smtpd_sasl_type=dovecot
+              -o smtpd_sasl_path=murder/auth
+              -o line_length_limit=12288
+              -o smtpd_client_restrictions=check_sasl_access,socketmap:inet:127.0.0.1:7404:sasl-access
+              -o smtpd_end_of_data_restrictions=check_sasl_access,socketmap:inet:127.0.0.1:7404:sasl-access
+              -o smtpd_helo_restrictions=
+              -o smtpd_recipient_restrictions=
+              -o smtpd_relay_restrictions=permit_sasl_authenticated,reject
+      notify: Reload Postfix
+
     - name: Change main.cf
       ansible.builtin.import_tasks: settings.yml
       vars: {murder_file: /etc/postfix/main.cf, murder_values: "{{ murder_postfix_text }}"}

@@ -6,6 +6,7 @@ murder_is_backend: "{{ 'murder_backends' in group_names }}"
 murder_is_mta: "{{ 'murder_mtas' in group_names }}"
 murder_is_balancer: "{{ 'murder_balancers' in group_names }}"
 murder_is_node: "{{ murder_is_coordinator or murder_is_frontend or murder_is_backend }}"
+murder_serves_submission: "{{ murder_is_mta and murder_is_frontend and murder_submission | bool }}"
 murder_runs_haproxy: "{{ murder_is_balancer or (murder_is_mta and not murder_is_frontend) }}"
 
 murder_node_hosts: "{{ (groups.murder_coordinators + groups.murder_frontends + groups.murder_backends) | unique }}"
