@@ -258,12 +258,15 @@ func TestSubmissionPostfix(t *testing.T) {
 		if out, _ := run(t, "", "postmap", "-c", p.dir, "-q", "bob", table); out != "" {
 			t.Fatalf("before the removal: %s", out)
 		}
-		if out, err := s.cluster.Murderctl(t.Context(), "f1", "user", "remove", "bob"); err != nil {
+		if out, err := s.cluster.Murderctl(t.Context(), "f1", "user", "remove", "bob", "--file", filepath.Join(s.cluster.Dir, "users")); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
-		if out := must(t, "postmap", "-c", p.dir, "-q", "bob", table); !strings.HasPrefix(out, "521 ") {
-			t.Errorf("after the removal: %s", out)
-		}
+		eventually(t, func() error {
+			if out, _ := run(t, "", "postmap", "-c", p.dir, "-q", "bob", table); !strings.HasPrefix(out, "521 ") {
+				return fmt.Errorf("after the removal: %q", out)
+			}
+			return nil
+		})
 	})
 }
 
