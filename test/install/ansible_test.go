@@ -14,6 +14,7 @@ func TestAnsible(t *testing.T) {
 	s := newAnsibleSite(t, "five-hosts", strings.Fields(all)...)
 	node := s.hosts["c2"]
 	s.setVariables(`murder_frontend_config: {lmtp: {listen: [":24"], trusted_networks: [127.0.0.1, ` + s.control.address() + `]}}`)
+	s.useOldServer()
 
 	s.step("--check on new hosts", func() {
 		s.wantChanges(all, "--check")
@@ -22,12 +23,23 @@ func TestAnsible(t *testing.T) {
 	s.step("the first run", func() {
 		s.wantChanges(all)
 		node.succeeds(s.firstInbox, "; protected (prefer)", "No problems found")
+		s.checkOldServer()
 		node.run("sendmail jane@example.org", "Subject: test", "", "Through Postfix.")
 		node.until("Through Postfix.", curl("jane", "'INBOX;MAILINDEX=1'"))
 		node.until("", "ls /var/backups/murder/*")
 	})
 	s.step("a lock stops a user who is sending", func() { s.checkSubmission(node) })
 	s.step("the mail is backed up", func() { s.checkBackup("c1") })
+	s.step("folders are not renamed", func() {
+		node.keeps(snapshot, func() {
+			s.refuses(strings.TrimSpace(s.build)+" -e murder_namespace_from=", "altnamespace = false", "Other Users")
+		})
+	})
+	s.step("certbot renews a certificate", func() {
+		s.issueCertificate("bought-again") // the next run must give it to c3, but not to this node
+		s.renewWithCertbot(node)
+	})
+	s.step("the passwords change under load", s.changePasswordsUnderLoad)
 
 	mail := startTraffic(s.control, "c2.example.org")
 	s.step("the backend is destroyed, and fails over", func() {
@@ -35,6 +47,7 @@ func TestAnsible(t *testing.T) {
 		node.until("be1r.example.org!", "murderctl mailbox show user.jane")
 		mail.await()
 	})
+	s.step("the passwords change while hosts are down", s.changePasswordsWithHostsDown)
 	s.step("the backend and a node are rebuilt", func() {
 		s.destroy("c1")
 		s.freshMachine("be1").run("systemctl start cyrus-imapd") // as its package does
@@ -46,11 +59,26 @@ func TestAnsible(t *testing.T) {
 	})
 	s.step("another run changes nothing", func() {
 		s.hosts["be1r"].keeps(snapshot, func() { s.wantChanges("") })
+		node.succeeds(servedCertificate, "Pebble")
+		s.hosts["c3"].succeeds(servedCertificate, "bought-again")
+		s.hosts["be1"].succeeds("cyrus cyr_deny -l", "mover")
 	})
 
 	s.step("every host is patched", func() { s.patchUnderLoad("c1.example.org c2.example.org c3.example.org") })
 	node.until("No problems found", "murderctl status")
 	s.checkLogs()
+}
+
+// TestAnsibleEmptySite gets an old server's namespace and certificate only after it was built.
+func TestAnsibleEmptySite(t *testing.T) {
+	s := newAnsibleSite(t, "five-hosts", "be1", "be1r", "c1", "c2", "c3")
+	s.useOldServer()
+	s.play(s.build, "-e 'murder_namespace_from= murder_tls_cert= murder_tls_key='")
+	s.hosts["c2"].succeeds(servedCertificate, "c2.example.org")
+
+	s.play(s.build)
+	s.hosts["c2"].succeeds(s.firstInbox, "; protected (prefer)", "No problems found")
+	s.checkOldServer()
 }
 
 // patchUnderLoad installs a newer package. The client tries the frontends in turn, as it would the addresses of one DNS name.
@@ -61,7 +89,7 @@ func (s *ansibleSite) patchUnderLoad(frontends string) {
 		before[name] = m.run(booted)
 	}
 	s.control.run(`dpkg-deb -R site/murder.deb newer; sed -i 's/^Version: .*/Version: 9.0.1/' newer/DEBIAN/control
-		dpkg-deb -Znone -b newer site/murder.deb`)
+		dpkg-deb --root-owner-group -Znone -b newer site/murder.deb`)
 
 	mail := startTraffic(s.control, frontends)
 	s.hosts["c2"].keeps("murderctl mailbox show user.jane | grep -oE 'be1r?[.]'", func() { s.play(s.patch) })

@@ -58,6 +58,7 @@ type machine struct {
 	t    *testing.T
 	ctx  context.Context
 	name string // of the container
+	user string // who runs the commands
 }
 
 // newSite makes the network and begins with the image, where there is none of the same recipe.
@@ -158,7 +159,7 @@ func (s *site) boot(name string, aliases ...string) *machine {
 	if shared.image.Wait(); shared.imageErr != nil {
 		s.t.Fatalf("making the image of the machines: %v", shared.imageErr)
 	}
-	m := &machine{s.t, s.ctx, s.name + "-" + name}
+	m := &machine{s.t, s.ctx, s.name + "-" + name, "root"}
 	// systemd needs its own mounts, and a view of the control groups that it may write to.
 	args := []string{"run", "-d", "--name", m.name, "--network", s.name, "--hostname", name + ".example.org",
 		"--dns", "127.0.0.1", // or Docker tries the host's name server for a machine that is off
@@ -211,7 +212,7 @@ func names(machines []*machine) (names []string) {
 	return names
 }
 
-// try gives commands to root's shell, which ends at the first that fails, and types what they ask for.
+// try gives commands to the user's shell, which ends at the first that fails, and types what they ask for.
 func (m *machine) try(commands, typed string) (string, error) {
 	out, err := m.shell(commands, typed)
 	m.record(commands, out)
@@ -228,7 +229,7 @@ func (m *machine) record(commands, out string) {
 func (m *machine) shell(commands, typed string) (string, error) {
 	ctx, cancel := context.WithTimeout(m.ctx, patience)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "docker", "exec", "-i", "-w", "/root", m.name, "bash", "-e", "-o", "pipefail", "-c", commands)
+	cmd := exec.CommandContext(ctx, "docker", "exec", "-i", "-u", m.user, "-w", m.home(), m.name, "bash", "-e", "-o", "pipefail", "-c", commands)
 	cmd.Stdin = strings.NewReader(typed)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
@@ -261,11 +262,18 @@ func (m *machine) until(want, commands string, typed ...string) string {
 	}
 }
 
-// copyTo lays files into root's home.
+func (m *machine) home() string {
+	if m.user == "root" {
+		return "/root"
+	}
+	return "/home/" + m.user
+}
+
+// copyTo lays files into the user's home.
 func (m *machine) copyTo(files ...string) {
 	m.t.Helper()
 	for _, file := range files {
-		if out, err := exec.Command("docker", "cp", file, m.name+":/root/").CombinedOutput(); err != nil {
+		if out, err := exec.Command("docker", "cp", file, m.name+":"+m.home()).CombinedOutput(); err != nil {
 			m.t.Fatalf("docker cp %s: %v\n%s", file, err, out)
 		}
 	}

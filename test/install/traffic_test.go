@@ -21,7 +21,7 @@ type traffic struct {
 func startTraffic(client *machine, hosts string) traffic {
 	client.copyTo("traffic.sh")
 	client.run(fmt.Sprintf(`rm -rf traffic; mkdir traffic; cd traffic; touch log
-		nohup bash ../traffic.sh '%s' '%s' >log 2>errors &`, hosts, password))
+		nohup bash ../traffic.sh '%s' '%s' >log 2>>errors &`, hosts, password))
 
 	tr := traffic{client, strings.Fields(hosts)[0]}
 	tr.await()

@@ -2,11 +2,12 @@
 # The hosts must reach each other by these names. roles/murder/defaults/main.yml lists all variables.
 all:
   vars:
-    ansible_user: root # or a user who may use sudo
+    # ansible_user: root # by default your own account, which needs sudo on the hosts
     murder_package: "{{ inventory_dir }}/murder.deb"
     murder_users_file: "{{ inventory_dir }}/users"
     murder_domains: [example.org]
     murder_smtp_host: smtp.example.org
+    # murder_namespace_from: "{{ inventory_dir }}/old-imapd.conf" # decide before the first user exists
     # murder_tls_cert: "{{ inventory_dir }}/fullchain.pem"
     # murder_tls_key: "{{ inventory_dir }}/privkey.pem"
 

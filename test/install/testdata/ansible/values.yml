@@ -46,5 +46,24 @@
         cyrus.conf: "SERVICES {\n imap cmd=\"imapd\" listen=\"imap\"\n}\n"
         main.cf: "myhostname = mx.example.org\nrelayhost = smtp.example.org\n"
         master.cf: "smtp unix - - y - - smtp\n" # as in the first run with --check
+    - assert: {that: "item.text | murder.cluster.cyrus_namespace == item.want"}
+      loop:
+        - text: "\ufeffAltNamespace: on\r\nunixhierarchysep:0\r\n#userprefix: No\r\nsharedprefix: All \\\r\nof us \r\ndefaultdomain: internal\r\n"
+          want: {altnamespace: true, unixhierarchysep: false, sharedprefix: All of us}
+        - text: "altnamespace: no\nimap_altnamespace: yes\nunixhierarchysep: t\nvirtdomains: userid\ndefaultdomain:\nusername_tolower: off\n"
+          want: {altnamespace: true, unixhierarchysep: true, virtdomains: true, defaultdomain: internal, username_tolower: false}
+    - debug: {msg: "{{ text | murder.cluster.cyrus_namespace }}"}
+      vars: {text: "altnamespace: no"}
+      register: incomplete
+      ignore_errors: true
+    - debug: {msg: "{{ text | murder.cluster.cyrus_namespace }}"}
+      vars: {text: "altnamespace: no\nunixhierarchysep: no\n@include: more"}
+      register: included
+      ignore_errors: true
+    - debug: {msg: "{{ text | murder.cluster.cyrus_namespace }}"}
+      vars: {text: "altnamespace: maybe\nunixhierarchysep: no"}
+      register: invalid
+      ignore_errors: true
+    - assert: {that: ["'must set' in incomplete.msg", "'no @include' in included.msg", "'yes or no' in invalid.msg"]}
     - include_tasks: case.yml
       loop: "{{ range(cases | length) | list }}"

@@ -9,6 +9,9 @@ murder_tie_breaker: false
 # A host's own IP address. Load balancers and separate MTAs need one, and the frontends then do too.
 murder_address: ""
 
+# The imapd.conf of an old server, whose namespace options the site gets. Empty: INBOX.Sent, and user names without domains.
+murder_namespace_from: ""
+
 # More keys for murderd.toml (docs/reference/config.md), by section: for all nodes and agents, and for one role.
 # They replace the playbook's values. Example: {namespace: {virtdomains: userid, defaultdomain: example.org}}
 murder_config: {}
@@ -18,6 +21,7 @@ murder_frontend_config: {}
 murder_replace_config: false
 
 # The frontends' certificate chain and key. Empty: a self-signed certificate, unless the host has one.
+# A host keeps a certificate that was issued later, as by certbot.
 murder_tls_cert: ""
 murder_tls_key: ""
 # The users file. Leave it empty if murder_frontend_config names a directory or a database.

@@ -44,6 +44,11 @@
     - name: Update Cyrus's files, and copy its mail to a new replica
       murder.cluster.murderctl: {argv: "{{ murder_join_command }}"}
       throttle: 1 # it can restart Cyrus
+      register: murder_update
+      # A backend's check includes its replica, which may get a new namespace only next. A later play checks both again.
+      failed_when: >-
+        murder_update is failed and murder_update.json.backends | default([]) | map(attribute='results') | flatten
+        | selectattr('status', 'eq', 'problem') | map(attribute='check') | unique | list != ['replica-namespace']
 
     - name: Set the zone
       murder.cluster.murderctl: {argv: [backend, set, "{{ inventory_hostname }}", "--zone={{ murder_text.murder_zone }}"]}

@@ -41,3 +41,32 @@
           (docs/guides/nodes.md), stop murderd there, empty /var/lib/murder, and repeat the run.
       loop: [id, role]
       when: murder_dump.rc == 0 and item ~ ' = ' ~ murder_settings.node[item] | to_json not in murder_dump.stdout_lines
+
+- name: Keep the users' folder names
+  when: murder_is_frontend and murder_dump.rc | default(1) == 0
+  vars:
+    murder_names_pattern: (?ms)^\[namespace\]$.*?(?=^\[|\Z)
+    murder_renaming: >-
+      {{ (murder_wanted.stdout | regex_search(murder_names_pattern)).splitlines() | difference(murder_dump.stdout_lines)
+         | reject('match', 'imapmagicplus|disable_|crossdomains ') | list }}
+  block:
+    - name: Add the defaults to the inventory's namespace
+      ansible.builtin.command:
+        cmd: murderd config dump --config /dev/stdin
+        stdin: "{{ dict(namespace=murder_settings.namespace) | murder.cluster.to_toml }}"
+      register: murder_wanted
+      check_mode: false
+      changed_when: false
+
+    - name: Count the mailboxes
+      murder.cluster.murderctl: {argv: [backend, list], query: true}
+      register: murder_servers
+      failed_when: murder_servers.json.backends is undefined
+      when: murder_renaming | length > 0
+
+    - name: Refuse another namespace
+      ansible.builtin.fail:
+        msg: >-
+          The site has mailboxes, and the inventory would change the names of folders or users: {{ murder_renaming | join(', ') }}.
+          Undo that in murder_namespace_from or murder_config. See docs/guides/ansible.md#folder-names.
+      when: murder_renaming | length > 0 and murder_servers.json.backends | sum(attribute='mailboxes') > 0

@@ -27,6 +27,8 @@
       Set murder_domains to a list of your mail domains.: "{{ not murder_is_mta or murder_domains is not string and murder_domains is truthy }}"
       murder_imapd_options has an option that murderctl backend join manages.: >-
         {{ murder_imapd_text | select('match', murder_managed_options, ignorecase=true) | list | length == 0 }}
+      Set namespace options with murder_namespace_from or murder_config, so that the frontends get them too.: >-
+        {{ murder_imapd_text | select('match', murder_joined_namespace, ignorecase=true) | list | length == 0 }}
       Set murder_backup_repository only for a coordinator.: "{{ not murder_backup_repository or murder_is_coordinator }}"
       Set murder_backup_repository to /var/backups/murder-mail, or to an s3:// address with murder_backup_credentials_file.: >-
         {{ not murder_backup_repository or murder_backup_repository == murder_backup_directory
@@ -35,9 +37,9 @@
         {{ murder_backup_nodes | map(attribute='murder_backup_backends', default=[]) | reject | list | length <= 1 }}
       Set both murder_tls_cert and murder_tls_key, or neither.: "{{ (not murder_tls_cert) == (not murder_tls_key) }}"
 
-- name: Find the package manager
+- name: Find the package manager, and who has run sudo
   ansible.builtin.setup:
-    gather_subset: ["!all", "!min", pkg_mgr]
+    gather_subset: ["!all", "!min", pkg_mgr, env]
 
 - name: Find out whether murderd runs # noqa: command-instead-of-module
   ansible.builtin.command: systemctl is-active murderd

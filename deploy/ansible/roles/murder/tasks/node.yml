@@ -8,7 +8,7 @@
   when: murder_is_frontend and murder_users_file is truthy
   diff: false
 
-# In one file, both are checked and replaced together.
+# In one file, both are checked together.
 - name: Copy the certificate and its key, which must match
   ansible.builtin.copy:
     content: "{{ lookup('ansible.builtin.file', murder_tls_cert) }}\n{{ lookup('ansible.builtin.file', murder_tls_key) }}\n"
@@ -19,6 +19,24 @@
   when: murder_is_frontend and murder_tls_cert is truthy
   no_log: true
   diff: false
+
+# The dates of issue are compared, because a renewed certificate can expire before the one that it has replaced.
+- name: Install them, unless the host has a newer certificate
+  ansible.builtin.shell:
+    chdir: /etc/murder/tls
+    cmd: |
+      set -e; umask 027
+      issued() { start=$(openssl x509 -noout -startdate -in "$1") && date +%s -d "${start#*=}"; }
+      chain() { sed -n '/-BEGIN CERTIFICATE-/,/-END CERTIFICATE-/p' site.pem; }
+      [ "$(chain)" != "$(cat cert.pem)" ] || exit 0
+      if issuer=$(openssl x509 -noout -issuer -nameopt RFC2253 -in cert.pem) && [ "$issuer" != issuer=CN={{ inventory_hostname }} ]; then
+        [ "$(issued cert.pem)" -le "$(issued site.pem)" ] || exit 0
+      fi
+      openssl pkey -in site.pem >key.new; chain >cert.new
+      mv key.new key.pem; mv cert.new cert.pem; echo installed
+  register: murder_certificate
+  changed_when: murder_certificate.stdout == 'installed'
+  when: murder_is_frontend and murder_tls_cert is truthy
 
 - name: Store the frontends' own secrets
   ansible.builtin.copy:

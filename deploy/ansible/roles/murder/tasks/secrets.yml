@@ -29,6 +29,14 @@
           If all coordinators are lost, first restore one: docs/runbooks/recovery.md.
       when: murder_written.rc != 2 and not ('murder' in murder_found and 'mover' in murder_found)
 
+    - name: Refuse to hand out an outdated password
+      ansible.builtin.fail:
+        msg: The coordinators have different passwords for the backends, as when one has missed a change. First run murder.cluster.passwords.
+      when: >-
+        murder_stored.results | default([]) | selectattr('item', 'eq', item) | selectattr('content', 'defined')
+        | map(attribute='content') | map('b64decode') | map('trim') | reject('eq', murder_found[item] | default('') | b64decode | trim) | list | length > 0
+      loop: [murder, mover]
+
     - name: Generate the secrets that no coordinator has
       ansible.builtin.set_fact:
         murder_secrets: >-

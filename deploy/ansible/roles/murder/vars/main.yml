@@ -47,8 +47,16 @@ murder_cyrus_packages:
   dnf: [cyrus-imapd, cyrus-imapd-utils, cyrus-sasl, cyrus-sasl-plain]
 murder_package_manager: "{{ 'apt' if ansible_facts.pkg_mgr == 'apt' else 'dnf' }}"
 
+murder_password_record: /etc/murder/secrets/last-change
 murder_coordinator_secret_names: [murder, frontends, mover, coordinators]
 murder_secret_names: "{{ murder_coordinator_secret_names if murder_is_coordinator else ['murder', 'frontends'] if murder_is_frontend else ['frontends'] }}"
+
+murder_namespace: >-
+  {{ lookup('ansible.builtin.file', murder_namespace_from) | murder.cluster.cyrus_namespace if murder_namespace_from
+     else dict(altnamespace=false, unixhierarchysep=false) }}
+# The join gives the backends these options of the frontends. The role adds the others.
+murder_joined_namespace: (altnamespace|unixhierarchysep|virtdomains|defaultdomain|(user|shared|alt|deleted)prefix|crossdomains.*|username_tolower)$
+murder_cyrus_namespace: "{{ murder_namespace | dict2items | rejectattr('key', 'match', murder_joined_namespace) | items2dict }}"
 
 murder_settings: >-
   {{ lookup('ansible.builtin.template', 'murderd.yml.j2') | from_yaml
@@ -66,7 +74,9 @@ murder_postfix_defaults:
 murder_text: >-
   {{ dict(murder_zone=murder_zone, murder_address=murder_address, murder_smtp_host=murder_smtp_host, murder_balancer_bind=murder_balancer_bind)
      | murder.cluster.to_text('word', 'the inventory') }}
-murder_imapd_text: "{{ (murder_imapd_options if murder_is_backend else {}) | murder.cluster.to_text('cyrus', 'murder_imapd_options') }}"
+murder_imapd_text: >-
+  {{ murder_cyrus_namespace | murder.cluster.to_text('cyrus', 'murder_namespace_from')
+     | combine(murder_imapd_options | murder.cluster.to_text('cyrus', 'murder_imapd_options')) if murder_is_backend else {} }}
 murder_secret_text: "{{ (murder_frontend_secrets if murder_is_frontend else {}) | murder.cluster.to_text('secret', 'murder_frontend_secrets') }}"
 murder_postfix_text: >-
   {{ murder_postfix_defaults | murder.cluster.to_text('postfix', 'murder_domains')
