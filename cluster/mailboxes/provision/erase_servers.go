@@ -30,6 +30,8 @@ type holder struct {
 	client  *cyrusadmin.Client
 	err     error               // ends the work on it
 	folders []cyrusadmin.Folder // under the person's names, whichever user owns them
+
+	caughtUp bool // it is a replica, and replication has nothing more to delete
 }
 
 // visit runs a task on all servers that have not failed.
@@ -123,7 +125,8 @@ func (e *erasure) sort(h *holder) (deleted, live, kept []cyrusadmin.Folder) {
 func (e *erasure) purge(ctx context.Context) {
 	for _, h := range e.holders {
 		if deleted, live, _ := e.sort(h); h.err == nil && len(deleted)+len(live) > 0 && e.d.Standby(h.server) {
-			_, _ = replication.Sync(ctx, e.host, &e.admin, e.d.Active(h.server), h.server, replicaLimit) // check reports what stays
+			_, err := replication.Sync(ctx, e.host, &e.admin, e.d.Active(h.server), h.server, replicaLimit)
+			h.caughtUp = err == nil // otherwise check reports what stays
 		}
 	}
 	for _, h := range e.holders {
@@ -190,13 +193,22 @@ func (e *erasure) purgeOn(ctx context.Context, h *holder) error {
 	if err := h.list(ctx, e.names()...); err != nil {
 		return err
 	}
-	deleted, _, _ := e.sort(h)
+	deleted, live, _ := e.sort(h)
+	inUse := func(f cyrusadmin.Folder) bool {
+		_, mapped := e.host.State().Get(f.Name)
+		return mapped
+	}
+	if h.caughtUp && !slices.ContainsFunc(live, inUse) { // Cyrus 3.2 cannot replicate a user's deletion after the purge
+		deleted = append(live, deleted...)
+	}
 
 	site := replication.Site(e.host, e.admin)
 	site.Guard = func(_ context.Context, name mbox.Name, at mbox.Server) error {
 		v := e.host.State()
 		_, switching := v.SwitchoverOf(v.Active(at))
-		if _, moving := v.MoveOf(name); moving || switching || !e.d.ns.IsDeleted(name) {
+		_, mapped := v.Get(name)
+		unused := e.d.ns.IsDeleted(name) || v.Standby(at) && !v.Fenced(v.Active(at)) && !mapped
+		if _, moving := v.MoveOf(name); moving || switching || !unused {
 			return fmt.Errorf("%s is in use, or in a move or switchover", name)
 		}
 		return nil
