@@ -189,7 +189,7 @@ test-durable: ## synchronous replication loses and duplicates nothing in KILLS (
 test-unattended: ## hosts and zones fail over and rejoin without an operator, on DURABLE_RELEASES (3.10); SOAK=60m: random gray failures, or RUN=SlowDisk, for so long; needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
 		MURDER_CYRUS=$$release MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST_CYRUS) -timeout 0 -v \
-			-run '^TestUnattended$(or $(RUN),$(if $(SOAK)$(SEED),Seeds,(SlowDisk)?))$$' ./test/operations/ || status=1; done; exit $$status
+			-run '^TestUnattended$(or $(RUN),$(if $(SOAK)$(SEED),Seeds,(SlowDisk|Postfix)?))$$' ./test/operations/ || status=1; done; exit $$status
 
 test-partitions: ## the same in simulated time, and random partitions, bad links and hangs; SOAK=60m: new seeds of each for so long, SEED=N: one seed
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics sim' $(SIM_FLAGS) -timeout 0 -v \

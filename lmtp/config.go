@@ -39,13 +39,14 @@ type Backends interface {
 	LoginEnded(server mbox.Server, svc backend.Service, err error)
 	SpoolFailed(server mbox.Server, user mbox.UserID, reply string)
 	Broken(server mbox.Server, svc backend.Service) bool
+	Failing(server mbox.Server, svc backend.Service) bool
 	Watch(ctx context.Context, server mbox.Server, svc backend.Service) (context.Context, func())
 }
 
 // Limits bound one session and the server. Zero means the default, given in brackets.
 type Limits struct {
 	Connections int // clients at a time [500]
-	PerSource   int // of these, from one address; loopback is not counted [50]
+	PerSource   int // of these, from one address; loopback is not counted [150]
 	Recipients  int // of one transaction [1000]
 	BadCommands int // wrong commands in a row before the session is closed [10]
 
@@ -95,6 +96,8 @@ type Config struct {
 	IMAP imapclient.Backends
 	// Replication delays or refuses acknowledgements; nil never does.
 	Replication Replication
+	// Failover holds mail for a backend that is about to be replaced; the zero value never does.
+	Failover Failover
 	// Auth verifies MTAs; nil for trusted sources only.
 	Auth *auth.Mechanisms
 	// Admins returns who may deliver after AUTH, beside the administrators of the whole system.
@@ -159,6 +162,9 @@ func (c *Config) check() error {
 	if c.Replication == nil {
 		c.Replication = asynchronous{}
 	}
+	if c.Failover.Wait == nil {
+		c.Failover = Failover{func(mbox.Server) time.Duration { return 0 }, func(bool) int { return 0 }}
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -168,7 +174,7 @@ func (c *Config) check() error {
 
 func (l *Limits) fill() {
 	or(&l.Connections, 500)
-	or(&l.PerSource, 50)
+	or(&l.PerSource, 150)
 	or(&l.Recipients, 1000)
 	or(&l.BadCommands, 10)
 	or(&l.Idle, 300*time.Second)

@@ -28,6 +28,13 @@ type delivery struct {
 	began time.Time
 	work  sync.WaitGroup
 	answers
+
+	// For failover.go:
+	session   *session
+	diagnosed sync.Once
+	heldMu    sync.Mutex
+	held      []heldRecipient
+	counted   bool // in Server.held
 }
 
 // group is the recipients on one backend.
@@ -41,7 +48,9 @@ type group struct {
 // settle keeps the final word on a recipient. Whoever settles calls tell before it waits for something else.
 func (d *delivery) settle(rc *recipient, rep reply) {
 	rc.settled = true
-	d.note(rc, rep)
+	if !d.holdBack(rc, rep) {
+		d.note(rc, rep)
+	}
 }
 
 // run looks every recipient up again, because mailboxes may have moved while the message came in, and
@@ -352,6 +361,9 @@ func (t *transfer) run(p *pool, g *group) *failure {
 	whole, err := t.msg.sendTo(t.c, t.cfg.Limits.Stall)
 	if err != nil && !whole {
 		return lost("sending the message", err)
+	}
+	for _, rc := range accepted {
+		rc.sent = true
 	}
 	return t.replies(accepted)
 }

@@ -5,6 +5,7 @@
 // it; whatever is not certain becomes a temporary failure, never a permanent one, and a recipient
 // whose outcome is known keeps it whatever happens to the others. With synchronous replication, 250 also
 // waits for the backend's replica (replication.go). A message that the MTA sends again is stored once (repeat.go).
+// Mail for a backend that is about to fail over waits for that (failover.go).
 //
 // Toward the MTA: RFC 2033, RFC 5321 grammar, PIPELINING (RFC 2920), ENHANCEDSTATUSCODES (RFC 2034),
 // 8BITMIME (RFC 6152), SIZE (RFC 1870), STARTTLS (RFC 3207), AUTH (RFC 4954), and Cyrus's IGNOREQUOTA.

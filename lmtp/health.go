@@ -15,6 +15,7 @@ func (t *transfer) reportOutcome(rc *recipient, rep reply) {
 	switch {
 	case rep.is2xx():
 		t.c.conn.Stored()
+		t.srv.pools.of(t.c.server).outage.began.Store(0)
 	case !t.spoolFailed && rep.isSpoolError():
 		t.spoolFailed = true // one message counts once, however many recipients it has
 		t.cfg.Backends.SpoolFailed(t.c.server, rc.route.User, rep.String())

@@ -10,6 +10,7 @@ import (
 
 type metrics struct {
 	sessions   prometheus.Gauge
+	held       prometheus.Gauge
 	refused    prometheus.Counter
 	recipients *prometheus.CounterVec
 	deliveries *prometheus.HistogramVec
@@ -23,6 +24,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return &metrics{
 		sessions: obs.Register(r, prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "murder_lmtp_sessions", Help: "Connected LMTP clients.",
+		})),
+		held: obs.Register(r, prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "murder_lmtp_held", Help: "Deliveries that wait for an automatic failover.",
 		})),
 		refused: obs.Register(r, prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "murder_lmtp_refused_total", Help: "LMTP connections refused because there were too many.",

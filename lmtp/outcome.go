@@ -50,11 +50,12 @@ func (ss *session) deliver(msg *message) {
 	ctx, cancel := context.WithTimeout(ss.srv.ctx, ss.cfg.Limits.Handling)
 	defer cancel()
 	d := &delivery{
-		srv: ss.srv, cfg: ss.cfg, log: ss.log, tx: ss.tx, msg: msg, ctx: ctx, began: time.Now(),
+		session: ss, srv: ss.srv, cfg: ss.cfg, log: ss.log, tx: ss.tx, msg: msg, ctx: ctx, began: time.Now(),
 		answers: answers{write: ss.write, known: make([]result, len(rcpts)), gone: ss.flush() != nil},
 	}
 	if msg.refusal.code == 0 {
 		d.run()
+		d.awaitFailover()
 		msg.refusal = replyInternal
 	}
 	for _, rc := range rcpts { // all, or who might be left

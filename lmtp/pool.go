@@ -74,6 +74,7 @@ type pool struct {
 	progress  progress
 	admission admission
 	repeats   repeats
+	outage    outage
 
 	mu      sync.Mutex
 	closed  bool
@@ -220,6 +221,14 @@ func (p *pool) patience() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return max(p.cfg.Limits.BackendSilence, 2*p.usual) - p.progress.age()
+}
+
+// stalled reports whether all connections are in use, and silent for longer than waiters bear.
+func (p *pool) stalled() bool {
+	p.mu.Lock()
+	exhausted := len(p.idle) == 0 && p.open >= p.cfg.Limits.BackendConns
+	p.mu.Unlock()
+	return exhausted && p.patience() <= 0
 }
 
 // forget takes a waiter out of the line; false means that it has been served.

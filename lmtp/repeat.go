@@ -133,10 +133,15 @@ func defers(account mbox.Name, result string, queued int64, now time.Time) bool 
 	return (result == "late" || result == "skipped") && account != delayedMail && now.Sub(time.Unix(queued, 0)).Abs() < deferralAge
 }
 
+// searchable reports whether an earlier copy of the message would be recognized.
+func (d *delivery) searchable() bool {
+	return d.cfg.IMAP != nil && d.msg.ids.queued != 0 && d.msg.ids.message != ""
+}
+
 // settleRepeats accepts the message for the recipients who already have it, and defers it for those who may. It reports whether
 // there are any.
 func (t *transfer) settleRepeats(r *repeats, rcpts []*recipient) (settled bool) {
-	if t.cfg.IMAP == nil || t.msg.ids.queued == 0 || t.msg.ids.message == "" {
+	if !t.searchable() {
 		return false
 	}
 

@@ -90,6 +90,6 @@ func (t *transfer) awaitReplica(server mbox.Server, p *pool) {
 			res.reply = replyUnconfirmed
 		}
 		res.rcpt.unprotected = unprotected
-		d.note(res.rcpt, res.reply)
+		d.settle(res.rcpt, res.reply)
 	}
 }

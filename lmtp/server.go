@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"murder/internal/listen"
@@ -25,6 +26,7 @@ type Server struct {
 	stop    context.CancelFunc
 
 	occupants occupants
+	held      atomic.Int64 // deliveries that wait for a failover
 }
 
 // New returns a server that listens on nothing yet. Shutdown must be called to release it.

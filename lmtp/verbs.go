@@ -36,6 +36,7 @@ type recipient struct {
 	route       Route
 	ignoreQuota bool
 	moved       bool // has been sent to a second backend already
+	sent        bool // a backend has got the whole message, and may have stored it
 	settled     bool // has got its final reply
 	unprotected bool // is acknowledged without a synchronous replica
 }
@@ -322,7 +323,7 @@ func (ss *session) rcpt(args string) {
 		rep = ss.ask(rc)
 		ss.tx.release()
 	}
-	if !rep.is2xx() {
+	if !rep.is2xx() && (rep.code != 451 || !ss.wouldHold(rc)) {
 		if route.Status == Loop {
 			ss.srv.alertLoop(ss.log, route)
 		}

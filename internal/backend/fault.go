@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"syscall"
+	"slices"
 	"time"
 
 	"murder/internal/mbox"
@@ -25,6 +26,12 @@ const hintTLS = "in the backend's imapd.conf set tls_server_cert, tls_server_key
 
 // Usable reports whether nothing is known against the service.
 func (s *State) Usable() bool { return !s.Down() && !s.Shut() && !s.Faulty() && s.Problem.Reason == "" }
+
+// Failing reports whether a service has an outage, or the server cannot store the mail of several users.
+func (s *Set) Failing(name mbox.Server, svc Service) bool {
+	down := slices.ContainsFunc(s.State(name), func(st State) bool { return st.Service == svc && st.Down() })
+	return down || s.Broken(name, svc) || s.SpoolErrors(name).SeveralUsers
+}
 
 // Faulty reports whether the last attempt to log in failed recently for a reason other than our credentials.
 func (s *State) Faulty() bool { return s.Fault.Reason != "" && time.Since(s.Fault.At) < refusalFresh }

@@ -348,6 +348,7 @@ type LMTP struct {
 	MaxConnections  int      `toml:"max_connections" doc:"Maximum concurrent connections."`
 	MaxPerAddress   int      `toml:"max_per_address" doc:"Maximum connections per address; loopback is not counted."`
 	MaxBackend      int      `toml:"max_backend_connections" doc:"Maximum connections to one backend. Divide the maxchild of its lmtpd among the frontends."`
+	MaxHeld         int      `toml:"max_held" doc:"Maximum deliveries that [wait for an automatic failover](../guides/automatic-failover.md#mail-during-a-failover); 0 for none. For MTAs on other hosts, the frontends share it equally. Keep it below the MTA's limit of LMTP sessions."`
 	MaxRecipients   int      `toml:"max_recipients" doc:"Maximum recipients per message."`
 	MaxMessage      int64    `toml:"max_message" doc:"Maximum message size in bytes; 0 leaves the limit to each backend."`
 	Fold            bool     `toml:"fold" doc:"Break message lines longer than 998 bytes. By default they are delivered unchanged."`
@@ -428,7 +429,7 @@ func Default(role string) *Config {
 		Sieve: Sieve{MaxConnections: 10000, IdleTimeout: seconds(2100)},
 		NNTP:  NNTP{MaxConnections: 10000, IdleTimeout: seconds(600)},
 		HTTP:  HTTP{MaxConnections: 10000, IdleTimeout: seconds(300)},
-		LMTP: LMTP{TrustedNetworks: []string{"127.0.0.0/8", "::1"}, MaxConnections: 500, MaxPerAddress: 50, MaxBackend: 10, MaxRecipients: 1000, MaxSpool: 2 << 30, RcptCheck: "map", Downcase: true,
+		LMTP: LMTP{TrustedNetworks: []string{"127.0.0.0/8", "::1"}, MaxConnections: 500, MaxPerAddress: 150, MaxBackend: 10, MaxHeld: 100, MaxRecipients: 1000, MaxSpool: 2 << 30, RcptCheck: "map", Downcase: true,
 			Socket: Socket{Mode: "0660"}, Trace: true, IdleTimeout: seconds(300), DataTimeout: seconds(180), HandlingTimeout: seconds(540),
 			EnvelopeTimeout: seconds(60), OutcomeTimeout: seconds(300)},
 		Trace:     Trace{Keep: seconds(7 * 24 * 3600), MaxSize: 1 << 30},

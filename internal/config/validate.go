@@ -412,6 +412,7 @@ func (c *Config) validateLMTP(k *checker) {
 	k.socket("lmtp.socket", &l.Socket)
 	k.atLeast("lmtp.max_per_address", l.MaxPerAddress, 1)
 	k.atLeast("lmtp.max_backend_connections", l.MaxBackend, 1)
+	k.atLeast("lmtp.max_held", l.MaxHeld, 0)
 	k.atLeast("lmtp.max_spool", int(l.MaxSpool), 1<<20)
 	k.oneOf("lmtp.rcpt_check", l.RcptCheck, "map", "backend")
 	k.prefixes("lmtp.trusted_networks", l.TrustedNetworks)

@@ -59,9 +59,6 @@ mydestination =
 mynetworks = 127.0.0.0/8
 alias_maps =
 multi_instance_enable = no
-queue_run_delay = 2s
-minimal_backoff_time = 1s
-maximal_backoff_time = 2s
 `, p.dir)+example("main.cf"), 0o644)
 	var services strings.Builder
 	for _, s := range []string{p.smtp + " inet n - n - - smtpd", "pickup unix n - n 60 1 pickup", "cleanup unix n - n - 0 cleanup",
@@ -72,6 +69,7 @@ maximal_backoff_time = 2s
 		services.WriteString(s + "\n")
 	}
 	w.write(t, "postfix/master.cf", services.String()+example("master.cf"), 0o644)
+	must(t, "postconf", "-c", p.dir, "-e", "queue_run_delay=2s", "minimal_backoff_time=1s", "maximal_backoff_time=2s")
 	must(t, "postfix", "-c", p.dir, "check") // makes the queue's directories
 	p.start()
 	return p

@@ -61,7 +61,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 		TrustedNetworks: trusted, Proxies: proxies, Accounts: d.accounts, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
 		NoTrace: !c.Trace, Recent: &d.userStatus.Recent, Suspect: d.userStatus.Suspect,
-		OnlyBackend: d.isOnlyBackend,
+		OnlyBackend: d.isOnlyBackend, Failover: lmtp.Failover{Wait: d.failover.MailWait, MaxHeld: d.maxHeld},
 		Limits: lmtp.Limits{
 			Connections: c.MaxConnections, PerSource: c.MaxPerAddress, BackendConns: c.MaxBackend, Recipients: c.MaxRecipients, Spool: c.MaxSpool,
 			Idle: c.IdleTimeout.Duration, Data: c.DataTimeout.Duration, Handling: c.HandlingTimeout.Duration,
@@ -174,4 +174,18 @@ func (d *daemon) isOnlyBackend(server mbox.Server) bool {
 		}
 	}
 	return true
+}
+
+// maxHeld is this node's part of lmtp.max_held. An MTA on another host may divide its sessions among all nodes that serve LMTP.
+func (d *daemon) maxHeld(local bool) int {
+	limit, nodes := d.cfg.LMTP.MaxHeld, 0
+	for n := range d.node.State().Nodes {
+		if n.Services["lmtp"] != "" {
+			nodes++
+		}
+	}
+	if local || nodes == 0 {
+		return limit
+	}
+	return (limit + nodes - 1) / nodes
 }

@@ -8,7 +8,7 @@
         path: /etc/postfix/master.cf
         marker: "# {mark} murder.cluster"
         block: |
-          murder    unix  -       -       n       -       20      lmtp
+          murder    unix  -       -       n       -       120     lmtp
               -o syslog_name=postfix/murder
               -o lmtp_connection_cache_on_demand=yes
           {% if murder_runs_haproxy %}

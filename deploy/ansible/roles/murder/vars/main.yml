@@ -68,6 +68,11 @@ murder_postfix_defaults:
   virtual_mailbox_maps: socketmap:inet:127.0.0.1:7404:mailbox
   virtual_transport: murder:inet:[127.0.0.1]:24
   murder_destination_recipient_limit: "50"
+  murder_initial_destination_concurrency: "120"
+  murder_destination_concurrency_limit: "120"
+  queue_run_delay: 30s
+  minimal_backoff_time: 60s
+  maximal_backoff_time: 15m
   smtputf8_enable: "no"
 
 # The inventory's values, as they are written to files.
