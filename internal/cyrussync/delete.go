@@ -250,7 +250,7 @@ func DeleteFilesByName(ctx context.Context, c *cyrusadmin.Client, inbox mbox.Nam
 	// sync_apply_mailbox). An empty folder in their place takes them along.
 	existing := byName(live)
 	for name, partition := range former {
-		if _, exists := existing[name]; exists || !name.Below(inbox) || !isReplica || c.HasSieveFolders() {
+		if _, exists := existing[name]; exists || partition == "" || name != inbox && !name.Below(inbox) || !isReplica || c.HasSieveFolders() {
 			continue
 		}
 		if err := c.Apply(ctx, cyrusadmin.EmptyFolder(name, newUniqueID(), partition, mbox.WipeACL), nil); err != nil {

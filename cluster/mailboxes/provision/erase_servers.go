@@ -170,14 +170,34 @@ func (e *erasure) clearName(ctx context.Context, h *holder, inbox mbox.Name) err
 	if err != nil || taken && hasSeen || !found && !v.Standby(h.server) {
 		return err
 	}
-	if err := cyrussync.DeleteFilesByName(ctx, h.client, inbox, v.Standby(h.server), h.former); err != nil {
-		return err
+	for _, partition := range h.inboxPartitions(v, inbox) {
+		h.former[inbox] = partition
+		if err := cyrussync.DeleteFilesByName(ctx, h.client, inbox, v.Standby(h.server), h.former); err != nil {
+			return err
+		}
 	}
 
 	if found, _, err = h.hasFiles(ctx, inbox); found { // Cyrus ignores a file that it cannot remove
 		return errors.New("Cyrus has not removed them: check the permissions of sievedir and configdirectory")
 	}
 	return err
+}
+
+// inboxPartitions returns where a replica before Cyrus 3.6 may have kept the files of an inbox, and at least "".
+func (h *holder) inboxPartitions(v *fsm.View, inbox mbox.Name) (partitions []string) {
+	if known := h.former[inbox]; known != "" || h.client.HasSieveFolders() || !v.Standby(h.server) {
+		return []string{known}
+	}
+
+	for location := range v.Survey(func(mbox.Entry) {}) {
+		if server, partition := location.Split(); server == v.Active(h.server) && partition != "" {
+			partitions = append(partitions, partition)
+		}
+	}
+	if len(partitions) == 0 {
+		return []string{""}
+	}
+	return partitions
 }
 
 func (h *holder) hasFiles(ctx context.Context, inbox mbox.Name) (found, hasSeen bool, _ error) {
