@@ -16,7 +16,7 @@ import (
 )
 
 // With Postfix's default retry times, a deferred message waits for five minutes. So mail for a failing backend must be held
-// instead, as far as the limit allows, and must leave sessions for the other backend.
+// instead, up to the frontend's half of lmtp.max_held, and must leave sessions for the other backend.
 func TestUnattendedPostfix(t *testing.T) {
 	bin := programs(t)
 	for _, c := range []struct {
@@ -25,8 +25,8 @@ func TestUnattendedPostfix(t *testing.T) {
 		messages int // for the failing backend
 		deferred int
 	}{
-		{"power-off", func(u *unattendedSite) { u.play(step{"destroy", "be1"}) }, 80, 0},
-		{"crash-beyond-the-limit", func(u *unattendedSite) { u.server("be1").Kill() }, 300, 200},
+		{"power-off", func(u *unattendedSite) { u.play(step{"destroy", "be1"}) }, 50, 0},
+		{"crash-beyond-the-limit", func(u *unattendedSite) { u.server("be1").Kill() }, 300, 250},
 		{"hung-storage", func(u *unattendedSite) { u.play(step{"hang-storage", "be1"}) }, 40, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -110,9 +110,9 @@ func (m postfixMTA) await(user, status string, count int) (times []time.Time) {
 
 // takeover returns when the failover was complete.
 func (u *unattendedSite) takeover() time.Time {
-	events, err := query[[]admin.SiteEvent](u.site, "events", "--kind", "backend")
+	list, err := query[struct{ Events []admin.SiteEvent }](u.site, "events", "--kind", "backend")
 	must(err)
-	for _, e := range events {
+	for _, e := range list.Events {
 		if strings.Contains(e.Text, "failed over to") {
 			return e.At
 		}
