@@ -59,7 +59,7 @@ func newSubmission(t *testing.T, socket string, prepare func(dir string), flags 
 		fmt.Sprintf("users.app_passwords=%q", s.write(t, "apps", app.String()+"\n", 0o600)),
 		fmt.Sprintf("users.saslauthd=%q", dir+"/no-saslauthd"),
 		fmt.Sprintf("users.oidc.test.issuer=%q", s.issuer.URL), `users.oidc.test.audience=["imap"]`,
-		`users.pause="10ms"`, "users.failures=3", "users.allow_plaintext=false", `backends.default.authname=""`, `backends.default.password_file=""`,
+		`users.pause="10ms"`, "users.failures=3", "users.allow_plaintext=false",
 		"imap.listen=[]", "imap.listen_tls=[]", "pop3.listen=[]", "pop3.listen_tls=[]", "sieve.listen=[]", "lmtp.listen=[]", "mupdate.listen=[]") {
 		args = append(args, "--set", "f2/"+setting)
 	}
