@@ -61,11 +61,12 @@ services:
   f1:
     <<: *frontend
     hostname: f1
-    volumes: ["f1:/var/lib/murder", "etc-frontend:/etc/murder", "./frontend.toml:/etc/murder/murderd.toml:ro"]
+    volumes: ["f1:/var/lib/murder", "etc-frontend:/etc/murder", "mta-auth:/run/murder-mta", "./frontend.toml:/etc/murder/murderd.toml:ro"]
     ports: ["127.0.0.1:${SITE_IMAPS-1993}:993", "127.0.0.1:${SITE_SIEVE-14190}:4190", "127.0.0.1:${SITE_CONSOLE-17405}:7405"]
   f2:
     <<: *frontend
     hostname: f2
+    tmpfs: [/run/murder, /tmp, /run/murder-mta] # Postfix uses only f1's socket
     volumes: ["f2:/var/lib/murder", "etc-frontend:/etc/murder", "./frontend.toml:/etc/murder/murderd.toml:ro"]
     ports: ["127.0.0.1:${SITE_IMAPS2-2993}:993"]
 
@@ -119,8 +120,8 @@ services:
     hostname: mta
     init: true
     command: /site/mta
-    volumes: ["mta-queue:/var/spool/postfix", "etc-mta:/etc/postfix/site:ro", "./mail:/site:ro"]
-    ports: ["127.0.0.1:${SITE_SMTP-2525}:25"]
+    volumes: ["mta-queue:/var/spool/postfix", "etc-mta:/etc/postfix/site:ro", "mta-auth:/run/murder-mta:ro", "./mail:/site:ro"]
+    ports: ["127.0.0.1:${SITE_SMTP-2525}:25", "127.0.0.1:${SITE_SUBMISSION-2587}:587"]
     healthcheck:
       test: [CMD, bash, -c, "read -t 5 </dev/tcp/127.0.0.1/25"]
       interval: 10s
@@ -140,6 +141,7 @@ services:
       - etc-be1r:/out/be1r
       - etc-be2:/out/be2
       - etc-mta:/out/mta
+      - mta-auth:/out/mta-auth
       - mail-backups:/out/mail-backups
       - backup-key:/out/backup-key
 
@@ -168,6 +170,7 @@ volumes:
   be2-mail:
   be2-sieve:
   be2-watch:
+  mta-auth: # the socket for SMTP AUTH
   mta-queue:
   etc-coordinator:
   etc-frontend:

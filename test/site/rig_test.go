@@ -82,7 +82,7 @@ func (s *site) remove() {
 func (s *site) command(program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(s.ctx, program, args...)
 	cmd.Env = append(os.Environ(), "COMPOSE_PROJECT_NAME="+s.project, "MURDER_IMAGE="+s.image,
-		"SITE_IMAPS=", "SITE_IMAPS2=", "SITE_SIEVE=", "SITE_SMTP=", "SITE_CONSOLE=", "SITE_HELPDESK=")
+		"SITE_IMAPS=", "SITE_IMAPS2=", "SITE_SIEVE=", "SITE_SMTP=", "SITE_SUBMISSION=", "SITE_CONSOLE=", "SITE_HELPDESK=")
 	// Compose must stop with the script, or it creates containers while the site is being removed.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -213,7 +213,11 @@ func send(addr, subject, body string, users ...string) error {
 	if err != nil {
 		return err
 	}
-	err = c.Mail("sender@example.net")
+	return sendOn(c, subject, body, users...)
+}
+
+func sendOn(c *smtp.Client, subject, body string, users ...string) error {
+	err := c.Mail("sender@example.net")
 	for _, user := range users {
 		err = errors.Join(err, c.Rcpt(user+"@example.org"))
 	}

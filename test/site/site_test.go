@@ -42,6 +42,7 @@ func TestSite(t *testing.T) {
 			t.Errorf("mail for an unknown user: %v", err)
 		}
 	})
+	s.step("a lock stops a user who is sending", s.submitUntilLocked)
 	s.step("the mail is backed up", s.backUpMail)
 	s.step("new mail is pushed", s.pushMail)
 	s.step("Sieve forwards, replies and rejects", s.sieveSendsMail)
