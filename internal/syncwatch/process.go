@@ -28,8 +28,7 @@ func (m *master) observe() (state, error) {
 	if err := m.Signal(syscall.Signal(0)); err != nil {
 		return unwanted, err
 	}
-	// SIGHUP would kill a wrapper, and a master that still runs the jobs of START (master.c, main).
-	if !strings.HasSuffix(args[0], "master") || !catchesHangup(m.Pid) {
+	if !CanReload(m.Pid) {
 		return unwanted, nil
 	}
 
@@ -51,6 +50,12 @@ func (m *master) observe() (state, error) {
 		return connected, nil
 	}
 	return disconnected, nil
+}
+
+// CanReload reports whether a process is a master that survives SIGHUP. That signal would kill a wrapper, and a master that
+// still runs the jobs of START (master.c, main).
+func CanReload(pid int) bool {
+	return strings.HasSuffix(commandLine(pid)[0], "master") && catchesHangup(pid)
 }
 
 func catchesHangup(pid int) bool {

@@ -53,7 +53,10 @@ func (j *Join) planFiles(ctx context.Context) error {
 	if err := j.planCertificate(); err != nil {
 		return err
 	}
-	return j.planCyrus()
+	if err := j.planCyrus(); err != nil {
+		return err
+	}
+	return j.planReload(ctx)
 }
 
 // inService reports whether the frontends already use this installation. It then keeps its accounts even with a token, because

@@ -44,6 +44,7 @@ type Options struct {
 	ImapdConf, CyrusConf string
 	Unit                 string // Cyrus's
 	SMTPHost             string
+	MaxChild             string // a number, "auto" or ""
 	StartTimeout         time.Duration
 	Print                bool // the caller will use Export instead of Apply
 	MailLost             bool // the host may lack the mailboxes that the map has on it
@@ -88,6 +89,7 @@ type Join struct {
 	merged      *merge.Result
 	agentPlan   *fileplan.Plan
 	cyrusPlan   *fileplan.Plan
+	reloadPID   int // of Cyrus's master, if a reload is enough for cyrusPlan
 }
 
 // Prepare changes nothing, on the host or in the cluster. The caller must Close the result.
@@ -160,6 +162,10 @@ func (j *Join) inspectHost(ctx context.Context) (err error) {
 	dirs := append([]string{j.servicesDir, j.tools.Dir}, cyrushost.Dirs...)
 	j.host = merge.Host{HasMail: len(j.mailboxes) > 0, Installed: merge.InstalledIn(dirs...)}
 	j.host.Hostname, err = os.Hostname()
+	if err != nil {
+		return err
+	}
+	j.host.MaxChild, err = chooseMaxChild(j.o.MaxChild, readHostLimits(ctx, j.o.Unit))
 	if err != nil {
 		return err
 	}

@@ -43,6 +43,7 @@ func (j *Join) steps() (list []step) {
 	}
 	add(joins, j.startAgent, "Start the agent, and join it to the cluster")
 	add(!j.host.HasAccounts, j.createAccounts, "Set the passwords of "+strings.Join(j.clusterLogins(), " and ")+" in sasldb")
+	add(j.reloadPID != 0, j.reloadCyrus, "Write cyrus.conf, and reload Cyrus, which keeps its connections")
 	add(j.restarts() || !j.running, j.configureCyrus, "Write Cyrus's files, and "+restart)
 
 	wait := "Wait until the frontends can use the server"
@@ -57,7 +58,7 @@ func (j *Join) steps() (list []step) {
 
 // restarts reports whether Cyrus gets new files or a new password.
 func (j *Join) restarts() bool {
-	return j.cluster != nil || !j.cyrusPlan.Empty() || j.cyrusPlan.Interrupted()
+	return j.cluster != nil || !j.cyrusPlan.Empty() && j.reloadPID == 0 || j.cyrusPlan.Interrupted()
 }
 
 // Apply carries out the plan.

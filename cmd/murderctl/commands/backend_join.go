@@ -80,6 +80,7 @@ func newBackendJoin(c *ctl) *cobra.Command {
 	flags.BoolVar(&o.Print, "print", false, "register the server, but print the files and commands, with their passwords, instead of applying them")
 	flags.BoolVar(&o.MailLost, "mail-lost", false, "join an empty host under the name of a backend with mailboxes, in order to restore them from a backup")
 	flags.StringVar(&o.SMTPHost, "smtp-host", "", "`host[:port]` of the MTA that sends Sieve's redirects and replies; default: a new replica uses its backend's, others their own sendmail")
+	flags.StringVar(&o.MaxChild, "maxchild", "", "`number` of IMAP processes that Cyrus may run, or auto to raise it to what this host can carry; default: sized at the first join, then kept")
 	flags.StringVar(&o.ImapdConf, "imapd-conf", "/etc/imapd.conf", "`path` of imapd.conf")
 	flags.StringVar(&o.CyrusConf, "cyrus-conf", "/etc/cyrus.conf", "`path` of cyrus.conf")
 	flags.StringVar(&o.Unit, "unit", "cyrus-imapd", "`name` of Cyrus's systemd unit")

@@ -29,6 +29,9 @@ func (m *merger) mergeEntries() {
 	}
 
 	for _, w := range m.want.Entries() {
+		if w.Name == "imap" && m.host.MaxChild.Value > 0 {
+			w.Params = []string{fmt.Sprint("maxchild=", m.host.MaxChild.Value)}
+		}
 		if !w.Stock {
 			m.mergeEntry(w)
 		}

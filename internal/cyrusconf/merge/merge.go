@@ -25,6 +25,7 @@ type Host struct {
 	NewSASLDB string
 	// Installed reports whether the first word of a cmd in cyrus.conf can be run. If it is nil, all can.
 	Installed func(program string) bool
+	MaxChild  MaxChild
 }
 
 // Result has either the changes or the conflicts that prevent them.

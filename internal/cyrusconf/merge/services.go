@@ -79,7 +79,11 @@ func (m *merger) mergeService(w cyrusconf.Entry) {
 
 	for _, e := range usable {
 		m.serving = append(m.serving, service{e, w.Name})
-		m.raiseMaxChild(e, w)
+		if w.Name == "imap" && m.host.MaxChild.Value > 0 {
+			m.sizeMaxChild(e)
+		} else {
+			m.raiseMaxChild(e, w)
+		}
 		if e.address().host != "" && at.host == "" {
 			m.note("Service %s listens only on %q. The cluster must reach this server at that address.", e.Name, e.Params["listen"])
 		}
@@ -111,7 +115,9 @@ func (m *merger) unsuitable(e *entry, w cyrusconf.Entry) string {
 func (m *merger) widen(local []*entry, listen string) {
 	e := local[0]
 	m.setParam(e, "listen", listen)
-	m.setParam(e, "proto", "tcp")
+	if e.Params["proto"] != "" {
+		m.setParam(e, "proto", "tcp")
+	}
 	m.noteOpened(e)
 
 	for _, other := range local[1:] {
@@ -133,10 +139,10 @@ func (m *merger) noteOpened(e *entry) {
 	}
 }
 
-// raiseMaxChild leaves a limit that the site has set since it joined. An absent or negative one is unlimited.
+// raiseMaxChild leaves a limit that the site has set since it joined.
 func (m *merger) raiseMaxChild(e *entry, w cyrusconf.Entry) {
-	have, err := strconv.Atoi(e.Params["maxchild"])
-	if err != nil || have < 0 || m.member {
+	have, limited := e.maxChild()
+	if !limited || m.member {
 		return
 	}
 	for _, param := range w.Params {

@@ -56,7 +56,8 @@ func (u *undoer) needsCluster(e *entry) bool {
 func (u *undoer) addedByMerge(e *entry) bool {
 	return slices.ContainsFunc(u.wantedFor(e), func(w cyrusconf.Entry) bool {
 		number, sameName := strings.CutPrefix(e.Name, w.Name)
-		sameLimit := len(w.Params) == 0 || slices.Contains(w.Params, "maxchild="+e.Params["maxchild"])
+		sameLimit := len(w.Params) == 0 || slices.Contains(w.Params, "maxchild="+e.Params["maxchild"]) ||
+			w.Name == "imap" && e.Params["maxchild"] != "" // it depends on the host
 		return sameName && strings.Trim(number, "0123456789") == "" && sameLimit && e.Params["prefork"] == ""
 	})
 }
@@ -70,7 +71,8 @@ func (u *undoer) wantedFor(e *entry) []cyrusconf.Entry {
 // restoreParams undoes raiseMaxChild and widen, and reports whether it did the latter.
 func (u *undoer) restoreParams(e, old *entry) (narrowed bool) {
 	for _, w := range u.wantedFor(e) {
-		if limit := old.Params["maxchild"]; limit != "" && slices.Contains(w.Params, "maxchild="+e.Params["maxchild"]) {
+		sized := w.Name == "imap" && e.Params["maxchild"] == strconv.Itoa(u.host.MaxChild.Value)
+		if limit := old.Params["maxchild"]; limit != "" && (sized || slices.Contains(w.Params, "maxchild="+e.Params["maxchild"])) {
 			u.setParam(e, "maxchild", limit)
 		}
 		narrowed = !old.address().public() && e.Params["listen"] == strconv.Itoa(old.address().port)

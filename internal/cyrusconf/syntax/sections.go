@@ -145,7 +145,7 @@ func ParseEntry(text string) (Entry, error) {
 	return e, nil
 }
 
-// ReplaceParam changes the value of an existing parameter in an entry's line, and keeps all else. The value must be one word.
+// ReplaceParam changes or adds a parameter in an entry's line, and keeps all else. The value must be one word.
 func ReplaceParam(line, key, value string) string {
 	code, _, _ := strings.Cut(line, "#")
 	for _, m := range param.FindAllStringSubmatchIndex(code, -1) {
@@ -157,7 +157,8 @@ func ReplaceParam(line, key, value string) string {
 		}
 		return line[:m[4]] + value + line[m[5]:]
 	}
-	return line
+	end := len(strings.TrimRight(code, " \t\r\n"))
+	return line[:end] + " " + key + "=" + value + line[end:]
 }
 
 // SplitListen splits listen="[host:]port", where the port may be a service name. The host is empty for all addresses.

@@ -37,6 +37,8 @@ murder_sync: default
 murder_failover_after: default
 # The MTA that relays Sieve's redirects and replies, as host[:port]. Empty: each Cyrus server's sendmail.
 murder_smtp_host: ""
+# The limit on each Cyrus server's IMAP processes: a number, or auto to raise it as the host grows. Empty: sized at the join, then kept.
+murder_maxchild: ""
 # Your own options for imapd.conf. To remove one there, leave its value empty here. Example: {maxmessagesize: "50000000"}
 murder_imapd_options: {}
 

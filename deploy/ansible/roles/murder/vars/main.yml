@@ -91,7 +91,8 @@ murder_postfix_text: >-
 murder_managed_options: >-
   (.*admins|.*proxyservers|servername|(mupdate|proxy)_.*|smtp_(host|backend)|.*sync_(log.*|host|port|authname|password))$
 murder_needs_token: "{{ 'needs_token' in murder_join_check.json }}"
-murder_join_command: [backend, join, --yes, "--smtp-host={{ murder_text.murder_smtp_host }}"]
+murder_join_command: >-
+  {{ ['backend', 'join', '--yes', '--smtp-host=' ~ murder_text.murder_smtp_host] + (['--maxchild=' ~ murder_maxchild] if murder_maxchild else []) }}
 
 # Updating a package of Cyrus restarts it. Upgrading murder alone does not.
 murder_interrupts: "{{ murder_update_system | bool or murder_reboot | bool }}"
