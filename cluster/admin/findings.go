@@ -21,7 +21,7 @@ const (
 // Finding is something that needs a human, with the steps to take.
 type Finding struct {
 	Level   string `json:"level"`
-	Kind    string `json:"kind"`              // reconcile, incomplete, servername, missing, removed, leftover, clone, conflict, cut-rename, transfer, unconfirmed, node, quorum, backend, certificate, clock, version, backup, mail-backup, spool, migration, replica, agent, slow-disk, zone-down, zone, unregistered, sync, lost-mail, options, trace, inbox, link
+	Kind    string `json:"kind"`              // reconcile, incomplete, servername, missing, removed, leftover, clone, conflict, cut-rename, transfer, unconfirmed, node, quorum, backend, certificate, clock, version, backup, mail-backup, spool, migration, replica, agent, slow-disk, capacity, zone-down, zone, unregistered, sync, lost-mail, options, trace, inbox, link
 	Subject string `json:"subject,omitempty"` // the mailbox, node or server
 	Detail  string `json:"detail"`
 	Diagnosis

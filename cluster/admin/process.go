@@ -53,6 +53,7 @@ type Backend struct {
 	Mailboxes int             `json:"mailboxes"`
 	Reserved  int             `json:"reserved"`
 	Services  []BackendStatus `json:"services,omitempty"` // those used by frontends since they started
+	Capacity  Capacity        `json:"capacity,omitzero"`
 
 	Registered  bool             `json:"registered,omitempty"` // it has a record in the registry
 	Pending     string           `json:"pending,omitempty"`    // why a new backend gets no new users yet
@@ -77,6 +78,7 @@ type BackendStatus struct {
 	Verdict     string    `json:"verdict,omitempty"` // up, slow, failing, down, misconfigured; none if absent or fenced
 	Since       time.Time `json:"since,omitzero"`    // when the frontend first saw this state
 	Connections int       `json:"connections"`
+	Port        int       `json:"port,omitempty"`
 	Failures    int       `json:"failures,omitempty"` // to connect, in a row
 	RetryAt     time.Time `json:"retry_at,omitzero"`
 	LastError   string    `json:"last_error,omitempty"`

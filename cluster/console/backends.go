@@ -170,7 +170,7 @@ func (c *Console) backendList(w http.ResponseWriter, r *http.Request) {
 	p.Pairs = c.viewPairs(pairs, p.Backends)
 	p.Troubles = slices.DeleteFunc(c.troubles(findings, p.Backends, admin.Status{}), func(t trouble) bool {
 		hint := t.Urgency == admin.UrgencyNote && t.Since.IsZero() // unlike a slow service; the overview has those
-		return hint || !slices.Contains([]string{"backend", "replica", "replication-refused", "fence"}, t.Kind)
+		return hint || !slices.Contains([]string{"backend", "capacity", "replica", "replication-refused", "fence"}, t.Kind)
 	})
 	p.Headline, p.Detail = p.summary()
 	c.render(w, http.StatusOK, "backends", p)

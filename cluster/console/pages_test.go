@@ -88,6 +88,17 @@ func TestLatestDiskSpaceIsShown(t *testing.T) {
 	wantAll(t, s.text("/backends"), "92 %, nearly full", "80 GB free", "unknown")
 }
 
+func TestCapacityIsShown(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	b := backend("b1", 5, "f1 imap up")
+	b.Capacity = admin.Capacity{Processes: []admin.Processes{{Service: "imap", Needed: 850, Limit: 1000}}, FileSystems: []admin.FileSystem{
+		{FreeBytes: 2e11, TotalBytes: 1e12, Options: []string{"partition-default"}, DaysLeft: new(12.5), Urgency: admin.UrgencyToday}}}
+	s.backends = []admin.Backend{b}
+	s.findings = []admin.Finding{{Urgency: admin.UrgencyToday, Kind: "capacity", Subject: "b1", Title: "A disk of b1 is filling up"}}
+	wantAll(t, s.text("/backends"), "80 %, filling up", "partition-default: 200 GB free; 12 days left", "IMAP needs 850 of 1,000", "A disk of b1 is filling up")
+}
+
 func TestManyFindingsHideNoOutage(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, false)

@@ -148,14 +148,14 @@ func visible(page []byte) []byte {
 
 func (c *Console) funcs() template.FuncMap {
 	return template.FuncMap{
-		"num": num, "size": size, "few": few, "when": c.when, "display": c.display, "acl": c.sharing, "replica": replica, "state": stateOf,
+		"num": num, "size": admin.Size, "few": few, "when": c.when, "display": c.display, "acl": c.sharing, "replica": replica, "state": stateOf,
 		"brief": admin.BriefError, "halves": func(text string) []string { return strings.SplitN(text, ": ", 2) },
 		"words":   func(command string) []string { return strings.Split(command, " ") },
 		"day":     func(t time.Time) string { return t.Local().Format("2 Jan 2006") },
 		"clock":   func(t time.Time) string { return t.Local().Format(time.TimeOnly) },
 		"zone":    func(t time.Time) string { return t.Local().Format("MST") },
 		"iso":     func(t time.Time) string { return t.Local().Format(time.RFC3339) },
-		"bytes":   func(n int64) string { return size(uint64(max(n, 0))) },
+		"bytes":   func(n int64) string { return admin.Size(uint64(max(n, 0))) },
 		"strings": func(list ...string) []string { return list },
 		"choice": func(name, label, chosen string, options []string) choice {
 			return choice{Name: name, Label: label, Chosen: chosen, Options: options}
@@ -191,18 +191,6 @@ func count(n int, one, many string) string {
 		return "1 " + one
 	}
 	return num(n) + " " + many
-}
-
-func size(n uint64) string {
-	value, unit := float64(n), 0
-	units := []string{"bytes", "kB", "MB", "GB", "TB", "PB", "EB"}
-	for ; value >= 999.5; unit++ {
-		value /= 1000
-	}
-	if unit > 0 && value < 10 {
-		return fmt.Sprintf("%.1f %s", value, units[unit])
-	}
-	return fmt.Sprintf("%.0f %s", value, units[unit])
 }
 
 // duration rounds to the largest unit that leaves at least 2.

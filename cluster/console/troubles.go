@@ -31,6 +31,7 @@ var kinds = map[string]struct{ many, impact string }{
 	"backend":     {"%s backends have problems", ""},
 	"certificate": {"%s certificates need attention", ""},
 	"backup":      {"Scheduled backups to %s directories are failing", ""},
+	"capacity":    {"%s limits of the backends are near", ""},
 	"conflict":    {"%s mailboxes are claimed by two backends", "Both copies are kept until you decide."},
 	"cut-rename":  {"%s renames may have been interrupted", ""},
 	"disk":        {"%s disks need attention", ""},

@@ -298,6 +298,39 @@ groups:
           summary: "{{ $labels.backend }} responds, but cannot store or open mail"
           runbook: "murderctl doctor"
           description: "The command shows Cyrus's reply and the partition. On that host, check that it is mounted read-write and has free space and inodes. The MTA retries deferred mail. If the disks are lost and the backend has a replica, see docs/runbooks/failover.md#fail-over."
+      # cluster/backends/capacity has the same thresholds.
+      - alert: MurderBackendFillsUp
+        expr: count by (backend) (murder_backend_partition_free_bytes <= 0.1 * murder_backend_partition_size_bytes or murder_backend_partition_free_inodes <= 0.1 * murder_backend_partition_inodes or murder_backend_partition_days_left < 30)
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "a disk of {{ $labels.backend }} has used 90 % of its space or inodes, or is full within 30 days"
+          runbook: "murderctl doctor"
+          description: "The command names the partition and the days left. Enlarge that file system, or review the plan of murderctl backend rebalance. See docs/guides/moving.md#a-backend-is-filling-up."
+      - alert: MurderBackendNearlyFull
+        expr: count by (backend) (murder_backend_partition_free_bytes <= 0.03 * murder_backend_partition_size_bytes or murder_backend_partition_free_inodes <= 0.03 * murder_backend_partition_inodes or murder_backend_partition_days_left < 2)
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "a disk of {{ $labels.backend }} has used 97 % of its space or inodes, or is full within two days"
+          runbook: "murderctl doctor"
+          description: "Mail is deferred once it is full. Enlarge that file system, or move large users with murderctl move user. Delete none of Cyrus's files. See docs/guides/moving.md#a-backend-is-filling-up."
+      - alert: MurderReplicaTooSmall
+        expr: max by (backend) (murder_backend_replica_too_small) == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the replica {{ $labels.backend }} is too small for its backend's mail"
+          runbook: "murderctl doctor"
+          description: "The command shows both sizes. Enlarge the replica's partitions, or move users off its backend with murderctl move user. See docs/reference/replication.md#disk-space-of-a-replica."
+      - alert: MurderBackendProcesses
+        expr: max by (backend, service) (murder_backend_processes_needed / murder_backend_process_limit) >= 0.8
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.backend }} needs 80 % of the maxchild of {{ $labels.service }}, or would after a failover"
+          runbook: "murderctl doctor"
+          description: "At the limit, new connections wait and then fail. For IMAP, run murderctl backend join --maxchild auto on that server. For another service, raise maxchild in cyrus.conf. See docs/guides/moving.md#a-backend-is-filling-up."
       # An overloaded service alternates between slow and up.
       - alert: MurderBackendSlow
         expr: max by (backend, service) (avg_over_time(murder_backend_service_verdict{verdict="slow"}[5m])) > 0.5

@@ -337,6 +337,57 @@ tests:
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{alertname="MurderBackendFailing"}', value: 1}]}
+  - name: MurderBackendFillsUp
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_partition_size_bytes{instance="c1", backend="be1", partition="partition-default"}', values: 100x90}
+      - {series: 'murder_backend_partition_free_bytes{instance="c1", backend="be1", partition="partition-default"}', values: 11x29 10x29 3x30}
+      - {series: 'murder_backend_partition_size_bytes{instance="c1", backend="be1", partition="sievedir"}', values: 100x90}
+      - {series: 'murder_backend_partition_free_bytes{instance="c1", backend="be1", partition="sievedir"}', values: 11x29 10x29 3x30}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 44m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 59m, exp_samples: [{labels: '{alertname="MurderBackendFillsUp"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 63m, exp_samples: [{labels: '{alertname="MurderBackendFillsUp"}', value: 1}, {labels: '{alertname="MurderBackendNearlyFull"}', value: 1}]}
+  - name: MurderBackendNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_partition_inodes{instance="c1", backend="be1", partition="partition-default"}', values: 100x90}
+      - {series: 'murder_backend_partition_free_inodes{instance="c1", backend="be1", partition="partition-default"}', values: 11x29 10x29 3x30}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 59m, exp_samples: [{labels: '{alertname="MurderBackendFillsUp"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 63m, exp_samples: [{labels: '{alertname="MurderBackendFillsUp"}', value: 1}, {labels: '{alertname="MurderBackendNearlyFull"}', value: 1}]}
+  - name: MurderBackendFillsUp by the days left, across a leader change
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_partition_days_left{instance="c1", backend="be1", partition="partition-default"}', values: 30x29 29x9 stale}
+      - {series: 'murder_backend_partition_days_left{instance="c2", backend="be1", partition="partition-default"}', values: _x40 29x19 1x30}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 46m, exp_samples: [{labels: '{alertname="MurderBackendFillsUp"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 63m, exp_samples: [{labels: '{alertname="MurderBackendFillsUp"}', value: 1}, {labels: '{alertname="MurderBackendNearlyFull"}', value: 1}]}
+  - name: MurderReplicaTooSmall
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_replica_too_small{instance="c1", backend="be1r"}', values: 0x19 1x30}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 36m, exp_samples: [{labels: '{alertname="MurderReplicaTooSmall"}', value: 1}]}
+  - name: MurderBackendProcesses
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_process_limit{instance="c1", backend="be1", service="imap"}', values: 1000x40}
+      - {series: 'murder_backend_processes_needed{instance="c1", backend="be1", service="imap"}', values: 799x9 1000x2 799x6 800x20}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 13m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 26m, exp_samples: [{labels: '{alertname="MurderBackendProcesses"}', value: 1}]}
   - name: MurderBackendSlow
     interval: 1m
     input_series:

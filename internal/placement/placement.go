@@ -55,9 +55,11 @@ type Config struct {
 	Servers []mbox.Server
 	// Weight returns a backend's share under Weighted. nil gives each 1.
 	Weight func(mbox.Server) int
-	// FullAt is the disk usage in percent from which a backend is skipped, unless all have reached it. 0 means no limit.
+	// FullAt is the disk usage in percent from which a backend is skipped, unless all have reached it.
 	// Cyrus: serverlist_select_soft_usage_limit.
 	FullAt int
+	// NearlyFull takes the place of FullAt if that is 0. It may be nil.
+	NearlyFull func(mbox.Server) bool
 	// Accept reports whether a backend takes new mailboxes now. nil accepts all.
 	Accept func(mbox.Server) bool
 }
@@ -138,7 +140,10 @@ func (c *Config) Order(candidates []Candidate, turn uint64) []mbox.Server {
 }
 
 func (c *Config) full(b Candidate) bool {
-	return c.FullAt > 0 && b.Space.Total > 0 && 100*(1-b.Space.share()) >= float64(c.FullAt)
+	if c.FullAt == 0 {
+		return c.NearlyFull != nil && c.NearlyFull(b.Server)
+	}
+	return b.Space.Total > 0 && 100*(1-b.Space.share()) >= float64(c.FullAt)
 }
 
 // score rates a candidate; higher is better. fullest is the smallest free share among all candidates.

@@ -27,6 +27,8 @@ func TestOrder(t *testing.T) {
 		"free share":                  {Config{Policy: FreePercent}, 0, "[c a b]"},
 		"weight 0 comes last":         {Config{Policy: Weighted, Weight: weights(map[mbox.Server]int{"a": 0, "b": 0})}, 0, "[c a b]"},
 		"a full backend is skipped":   {Config{FullAt: 80}, 0, "[c a]"},
+		"so is a nearly full one":     {Config{NearlyFull: func(s mbox.Server) bool { return s == "c" }}, 0, "[b a]"},
+		"unless a limit is set":       {Config{FullAt: 100, NearlyFull: func(s mbox.Server) bool { return s == "c" }}, 0, "[b c a]"},
 		"unless all are full":         {Config{FullAt: 10}, 0, "[b c a]"},
 		"full rather than closed":     {Config{FullAt: 80, Accept: func(s mbox.Server) bool { return s == "b" }}, 0, "[b]"},
 		"all closed":                  {Config{Accept: func(mbox.Server) bool { return false }}, 0, "[]"},

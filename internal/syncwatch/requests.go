@@ -11,5 +11,6 @@ func (c cyrus) handlers(log *slog.Logger) hostcall.Handlers {
 	h := hostcall.Handlers{}
 	c.handleServerData(h, log)
 	hostcall.Disks.Handle(h, (&disks{cyrus: c}).serve)
+	hostcall.Limits.Handle(h, (&limits{cyrus: c}).serve)
 	return h
 }

@@ -30,7 +30,7 @@ var learnerCalls = map[string]string{
 		reconcile.callNotify reconcile.callRound service.callRelay service.CallStatus
 		restored.callCheck settings.callFindings switchover.callWait userstatus.callStatus`,
 	"Frontends": `delegate.callAnnotations delegate.callCreate delegate.callLookup failover.callWaiting health.callTestSpool nearquota.callList
-		pairhistory.callRead provision.callRelease relay.callConfirm syncrep.callWitness`,
+		capacity.callRead pairhistory.callRead provision.callRelease relay.callConfirm syncrep.callWitness`,
 	"Relayed": `backends.callDescribe checkup.callAgain events.callList health.CallStatus health.callRecheck
 		privileged.callPrivileges sessions.callFind sessions.callKick sessions.callList userlock.callAccount
 		userlock.callEnforce userlock.callLine userstatus.callEarlier userstatus.callTrace`,

@@ -25,6 +25,7 @@ var doors = map[string]int{
 	"cluster/backup":              19,
 	"cluster/moves/balance":       10,
 	"cluster/members/bootstrap":   8,
+	"cluster/backends/capacity":   4,
 	"cluster/backends/checkup":    9,
 	"cluster/backends/delegate":   6,
 	"cluster/members/clone":       8,

@@ -145,6 +145,21 @@ func (s *joinSite) joinBackend(backend, other *machine) {
 		curl("cyrus", ` -X 'SETQUOTA "team news" (STORAGE 5000)'`) + curl("jane", "team%20news -T message") +
 		curl("cyrus", " -X 'CREATE notices'") + "for i in {1..60}; do " + curl("cyrus", ` -X "CREATE user.u$i"`) + "done")
 	s.deliver("jane", 1)
+	s.sizeMaxChild(backend)
+}
+
+// sizeMaxChild changes the limit while a session is open.
+func (s *joinSite) sizeMaxChild(backend *machine) {
+	backend.run(`mkdir -p /run/systemd/system/cyrus-imapd.service.d; cd /run/systemd/system/cyrus-imapd.service.d
+		printf '[Service]\nMemoryMax=1700M\n' >memory.conf; systemctl daemon-reload`)
+	backend.keeps(snapshot, func() { backend.succeeds("murderctl backend join --yes", "needs no changes") })
+	backend.keeps("systemctl show -p MainPID cyrus-imapd", func() {
+		backend.succeeds(greets+`; murderctl backend join --maxchild 100 --yes; printf 'a NOOP\r\n' >&3; head -n 1 <&3`, "reload Cyrus", "a OK")
+		s.t.Log(backend.succeeds("murderctl backend join --maxchild auto --yes", "is 200, for 1700 MiB", "problems: 0"))
+	})
+	backend.keeps(snapshot, func() { backend.succeeds("murderctl backend join --maxchild auto --yes", "needs no changes") })
+	s.coordinator.until(`"limit":200`, "murderctl backend list -o json | tr -d ' '")
+	s.t.Log(s.coordinator.succeeds("murderctl backend status", "partition-default"))
 }
 
 // deliver sends a user's nth message through Postfix, and reads it at the frontend.

@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"murder/cluster/admin"
@@ -35,7 +36,7 @@ func (m *Monitor) readDisks(ctx context.Context, q Query) {
 	}
 	var readings runs
 	for _, server := range m.unfenced(m.cfg.InUse()) {
-		if !m.Lookout(server).Self && !q.Alone || !set.Usable(server, backend.IMAP) {
+		if !m.Lookout(server).Self && !q.Alone || !set.Usable(server, backend.IMAP) || !q.Ping && !slices.Contains(q.Disks, server) {
 			continue
 		}
 		m.watcher.mu.Lock()

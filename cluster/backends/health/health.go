@@ -25,6 +25,8 @@ type Query struct {
 	NoDisks bool `json:"no_disks,omitempty"`
 	Alone   bool `json:"alone,omitempty"`   // no other node is queried
 	Routine bool `json:"routine,omitempty"` // see admin.Routine
+	// Disks, without Ping, are backends whose disk space is to be read.
+	Disks []mbox.Server `json:"disks,omitempty"`
 }
 
 // Config is what the Monitor needs of the registry. The functions follow reloads.
@@ -102,7 +104,7 @@ func (m *Monitor) unfenced(servers []mbox.Server) []mbox.Server {
 func (m *Monitor) status(ctx context.Context, _ identity.Member, q Query) ([]admin.BackendStatus, error) {
 	var extras sync.WaitGroup
 	thorough := q.Ping && !q.NoDisks && !q.Routine
-	if q.Ping && !q.NoDisks {
+	if q.Ping && !q.NoDisks || len(q.Disks) > 0 && !m.probesOff.Load() {
 		extras.Go(func() { m.readDisks(ctx, q) })
 	}
 	if thorough {
@@ -118,7 +120,13 @@ func (m *Monitor) status(ctx context.Context, _ identity.Member, q Query) ([]adm
 	extras.Wait()
 	var list []admin.BackendStatus
 	for _, b := range m.ownView() {
-		list = append(list, b.Services...)
+		settings := m.cfg.Set().Settings(mbox.Server(b.Server))
+		for _, s := range b.Services {
+			if i := slices.IndexFunc(services, func(svc backend.Service) bool { return svc.String() == s.Service }); i >= 0 {
+				s.Port = settings.Port(services[i])
+			}
+			list = append(list, s)
+		}
 	}
 	return list, nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin/names"
+	"murder/cluster/backends/capacity"
 	"murder/cluster/peer/outcome"
 	"murder/internal/brake"
 	"murder/internal/mbox"
@@ -35,6 +36,7 @@ type visit struct {
 func (s *Service) newPlacer(ctx context.Context, d directory, settings placement.Snapshot) *placer {
 	p := &placer{directory: d, config: settings.Config(), known: s.admin.Named(), turn: func() uint64 { return s.turn.Add(1) },
 		visited: make(map[mbox.Server]visit), added: make(map[mbox.Server]int)}
+	p.config.NearlyFull = func(server mbox.Server) bool { return capacity.NearlyFull(d.View, server) }
 	p.visit = func(server mbox.Server) (placement.Space, error) {
 		c, err := s.dial(ctx, server)
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/backends/capacity"
 	"murder/cluster/moves/balance"
 	"murder/cluster/moves/move"
 	"murder/cluster/peer/outcome"
@@ -96,6 +97,11 @@ func (s *Service) newSite(ctx context.Context, q Query) (*site, error) {
 			st.note("%s is left out: %s", server, why)
 		}
 	}
+	for _, server := range st.servers {
+		if st.avoids(server) {
+			st.note("%s receives no users: it or its replica is nearly full; see murderctl doctor", server)
+		}
+	}
 	if st.source != "" {
 		st.servers = append(st.servers, st.source)
 	}
@@ -159,6 +165,11 @@ func (s *site) closed(server mbox.Server) string {
 	return ""
 }
 
+// avoids covers what the plan does not measure: inodes, single partitions and the replica. A named target is the operator's choice.
+func (s *site) avoids(server mbox.Server) bool {
+	return s.targets == nil && capacity.NearlyFull(s.View, server)
+}
+
 // survey reads the sizes from all backends at once. One that fails is left out, unless the query names it.
 func (s *site) survey(ctx context.Context) error {
 	found, errs := make([]balance.Backend, len(s.servers)), make([]error, len(s.servers))
@@ -199,7 +210,7 @@ func (s *site) survey(ctx context.Context) error {
 // measure sets the sizes of a backend's items. The result's Capacity is the size of its disks, or 0.
 func (s *site) measure(ctx context.Context, server mbox.Server) (balance.Backend, error) {
 	b := balance.Backend{Server: server, Free: math.Inf(1), Drained: s.closed(server) != ""}
-	b.Target = !b.Drained && (s.targets == nil || slices.Contains(s.targets, server))
+	b.Target = !b.Drained && !s.avoids(server) && (s.targets == nil || slices.Contains(s.targets, server))
 	c, err := s.Dial(ctx, server)
 	if err != nil {
 		return b, err

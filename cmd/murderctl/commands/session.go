@@ -157,6 +157,9 @@ func newBackendStatus(c *ctl) *cobra.Command {
 						continue
 					}
 					known = true
+					for _, fs := range b.Capacity.FileSystems {
+						t.Foot = joinLines(t.Foot, b.Server+": "+fs.String())
+					}
 					if d := b.Disk(); d.TotalBytes > 0 {
 						t.Foot = joinLines(t.Foot, fmt.Sprintf("%s: disk %d %% used, %s free at %s", b.Server, d.UsedPercent(), byteSize(d.FreeBytes), localTime(d.At)))
 					}

@@ -61,6 +61,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.recovery.Register(h, recovery.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
 		Stalled: d.failover.StalledReturn})
 	pairoptions.Register(h, d.syncWatch())
+	d.capacity.Register(h, registry, d.syncWatch())
 	d.restored.Register(h, registry, d.failover.RepairRestored)
 	d.console.history.Register(h, pairhistory.Config{Statuses: d.pairStatus.Local,
 		File: filepath.Join(d.cfg.Node.DataDir, "pair-history.json")})

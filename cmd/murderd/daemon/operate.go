@@ -15,6 +15,7 @@ import (
 	"murder/cluster/migration"
 	"murder/cluster/peer/identity"
 	clusterservice "murder/cluster/service"
+	"murder/internal/mbox"
 	"murder/lmtp"
 	"murder/mupdate"
 )
@@ -121,10 +122,17 @@ func (d *daemon) registerProcess(h *clusterservice.Host) {
 
 // Backends implements admin.Process.
 func (d *daemon) Backends(ctx context.Context, ping bool) (admin.BackendList, error) {
+	read := d.node.Backends().List
 	if ping {
-		return d.node.Backends().Ping(ctx)
+		read = d.node.Backends().Ping
 	}
-	return d.node.Backends().List(ctx)
+	list, err := read(ctx)
+
+	capacities := d.capacity.Read(ctx)
+	for i, b := range list.Backends {
+		list.Backends[i].Capacity = capacities[mbox.Server(b.Server)]
+	}
+	return list, err
 }
 
 // AllowShrink implements admin.Process.

@@ -23,6 +23,7 @@ import (
 	"murder/cluster"
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/backends/capacity"
 	"murder/cluster/backends/checkup"
 	"murder/cluster/backends/delegate"
 	"murder/cluster/backends/enroll"
@@ -131,6 +132,7 @@ type daemon struct {
 
 	reconciler reconcile.Service
 	restored   restored.Service
+	capacity   capacity.Service
 	mover      move.Service
 	planner    drain.Service
 	pairs      supervisor.Supervisor

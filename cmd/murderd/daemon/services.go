@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 
+	"murder/cluster/backends/capacity"
 	"murder/internal/auth"
 	"murder/internal/config"
 	"murder/internal/mbox"
@@ -116,6 +117,7 @@ func (d *daemon) placement() placement.Config {
 	}
 	p.Weight = func(server mbox.Server) int { return d.backends.Settings(server).Weight }
 	p.Accept = func(server mbox.Server) bool { return !d.backends.Settings(server).Drain }
+	p.NearlyFull = func(server mbox.Server) bool { return capacity.NearlyFull(d.host.State(), server) }
 	return p
 }
 

@@ -2,6 +2,7 @@ package merge
 
 import (
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -118,6 +119,20 @@ func (s *Server) Partitions() map[string]string {
 	for _, o := range s.options(s.main) {
 		if name, ok := strings.CutPrefix(o.Key, "partition-"); ok {
 			dirs[name] = o.Value
+		}
+	}
+	return dirs
+}
+
+// dataOption matches the options that name a directory with mail or its indexes. A search partition's begins with its tier.
+var dataOption = regexp.MustCompile(`^((meta|archive|.*search)?partition-.+|configdirectory|sievedir)$`)
+
+// Directories returns where the server keeps its data, by option.
+func (s *Server) Directories() map[string]string {
+	dirs := map[string]string{}
+	for _, o := range s.options(s.main) {
+		if dataOption.MatchString(o.Key) {
+			dirs[o.Key] = s.Option(o.Key)
 		}
 	}
 	return dirs
