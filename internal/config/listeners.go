@@ -40,6 +40,7 @@ func (c *Config) Listeners() []Listener {
 		{Key: "lmtp.listen_trusted", Addrs: &c.LMTP.ListenTrusted},
 		{Key: "lmtp.listen_tls", Addrs: &c.LMTP.ListenTLS, Login: true, TLS: true},
 		{Key: "socketmap.listen", Addrs: &c.Socketmap.Listen, Advertise: "socketmap"},
+		{Key: "smtp_auth.socket", Addrs: new(c.SMTPAuth.Addrs())}, // a copy: the key is one path
 	}
 }
 
@@ -52,7 +53,7 @@ func (c *Config) Proxies() map[string][]string {
 // Listens reports whether a protocol is configured to listen anywhere.
 func (c *Config) Listens(protocol string) bool {
 	return protocol == "socketmap" && len(c.Socketmap.Tables) > 0 ||
-		(protocol == "smtp_auth" || protocol == "smtp") && c.SMTPAuth.Socket != "" || // the section, and its logins
+		protocol == "smtp" && c.Listens("smtp_auth") || // as its logins call it
 		slices.ContainsFunc(c.Listeners(), func(l Listener) bool { return l.Protocol() == protocol && len(*l.Addrs) > 0 })
 }
 

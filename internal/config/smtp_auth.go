@@ -9,6 +9,14 @@ type SMTPAuth struct {
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent connections. Each SMTP server process of the MTA uses one."`
 }
 
+// Addrs returns the socket as a list, which is empty while it is off.
+func (s *SMTPAuth) Addrs() []string {
+	if s.Socket == "" {
+		return nil
+	}
+	return []string{s.Socket}
+}
+
 // Permissions returns who may use the socket. The systemd unit cannot give it the MTA's group, so with a list of users
 // the peer's credentials decide instead of the mode.
 func (s *SMTPAuth) Permissions() *Socket {
@@ -25,8 +33,6 @@ func (c *Config) validateSMTPAuth(k *checker) {
 	case path == "":
 	case !filepath.IsAbs(path):
 		k.add("smtp_auth.socket", "for an MTA on another host, run a frontend there", "%q is not an absolute path: the protocol is not safe over TCP", path)
-	case !c.Serves():
-		k.add("smtp_auth.socket", "set node.role to \"frontend\" or \"both\"", "a node of role %s has no mail frontends", c.Node.Role)
 	default:
 		k.address("smtp_auth.socket", path, true)
 	}

@@ -13,6 +13,7 @@ func withAllProtocols() *config.Config {
 	for _, l := range c.Listeners() {
 		*l.Addrs = []string{l.Key}
 	}
+	c.SMTPAuth.Socket = "smtp_auth.socket"
 	return c
 }
 
@@ -22,7 +23,8 @@ func TestEveryProtocolHasAFileBudget(t *testing.T) {
 		if !slices.ContainsFunc(fileDemands(c), func(d openfiles.Demand) bool { return d.Protocol == l.Protocol() }) {
 			t.Errorf("fileDemands lacks %s", l.Protocol())
 		}
-		if got := busyResponse(c, l.Protocol(), l.Key); (got == "") != l.TLS {
+		silent := l.TLS || l.Protocol() == "smtp_auth" // there, only a closed connection is a temporary failure
+		if got := busyResponse(c, l.Protocol(), l.Key); (got == "") != silent {
 			t.Errorf("%s refuses with %q", l.Key, got)
 		}
 	}

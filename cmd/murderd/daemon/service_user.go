@@ -160,7 +160,7 @@ func unwritable(c *config.Config) (problems []error) {
 	check("lmtp.spool_dir", c.LMTP.SpoolDir, "write to")
 	check("users.saslauthd", c.Users.Saslauthd, "connect to")
 	sockets := map[string][]string{"admin.socket": {c.Admin.Socket}, "lmtp.listen": c.LMTP.Listen, "lmtp.listen_trusted": c.LMTP.ListenTrusted, "socketmap.listen": c.Socketmap.Listen,
-		"smtp_auth.socket": {c.SMTPAuth.Socket}}
+		"smtp_auth.socket": c.SMTPAuth.Addrs()}
 	for _, key := range slices.Sorted(maps.Keys(sockets)) {
 		for _, addr := range sockets[key] {
 			if strings.HasPrefix(addr, "/") {

@@ -15,7 +15,7 @@ const senderLookupLimit = 2 * time.Second
 func (d *daemon) openSMTPAuth(f frontend) (*service, error) {
 	c := &d.cfg.SMTPAuth
 	srv := smtpauth.New(f.auth, c.MaxConnections, d.log)
-	return &service{listeners: []listener{{"smtp_auth", []string{c.Socket}, c.Permissions(), srv.Serve}}, stop: srv.Shutdown}, nil
+	return &service{listeners: []listener{{"smtp_auth", c.Addrs(), c.Permissions(), srv.Serve}}, stop: srv.Shutdown}, nil
 }
 
 // senderCheck returns socketmap.Config.CheckSender.
