@@ -23,9 +23,8 @@
 # The dates of issue are compared, because a renewed certificate can expire before the one that it has replaced.
 - name: Install them, unless the host has a newer certificate
   ansible.builtin.shell:
-    chdir: /etc/murder/tls
     cmd: |
-      set -e; umask 027
+      set -e; umask 027; cd /etc/murder/tls
       issued() { start=$(openssl x509 -noout -startdate -in "$1") && date +%s -d "${start#*=}"; }
       chain() { sed -n '/-BEGIN CERTIFICATE-/,/-END CERTIFICATE-/p' site.pem; }
       [ "$(chain)" != "$(cat cert.pem)" ] || exit 0
