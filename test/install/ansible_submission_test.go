@@ -24,5 +24,6 @@ func (s *ansibleSite) checkSubmission(node *machine) {
 	node.contains(node.run("python3 - '"+password+"'", submitUntilLocked), "521", "This account may not send mail")
 	node.run("murderctl user unlock jane")
 	node.until("Through port 587.", curl("jane", "'INBOX;MAILINDEX=2'"))
-	node.succeeds("stat -c '%U %G %a' /var/spool/postfix/murder/auth", "murder postfix 660")
+	node.fails(`runuser -u nobody -- python3 -c 'import socket; socket.socket(socket.AF_UNIX).connect("/var/spool/postfix/murder/auth")'`,
+		"Permission denied")
 }

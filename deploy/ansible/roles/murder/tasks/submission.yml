@@ -14,6 +14,6 @@
         msg: Postfix has a submission service already. Remove it from /etc/postfix/master.cf, or set murder_submission to false.
       when: murder_postfix_services.stdout is search('(?m)^([^ ]+:)?(submission|587) +inet (?!.*smtpd_sasl_path=murder/auth)')
 
-    # It is inside Postfix's chroot, and the socket inherits its group.
+    # It is inside Postfix's chroot. Not every file system passes its group on to the socket, so murderd.toml names the account too.
     - name: Create the directory for the socket
       ansible.builtin.file: {path: /var/spool/postfix/murder, state: directory, owner: murder, group: postfix, mode: "2750"}
