@@ -8,23 +8,20 @@ import (
 	"net"
 	"net/textproto"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"murder/test/cyrus"
-	"murder/test/kit/harness"
+	kit "murder/test/kit/postfix"
 	"murder/test/kit/safety"
 )
 
 // postfix is an instance of Postfix with files of its own, made of deploy/postfix.
 type postfix struct {
+	*kit.Instance
 	t         testing.TB
 	dir, smtp string
-	master    *exec.Cmd
 
 	deferred []string // messages for which send got a temporary refusal
 }
@@ -33,82 +30,11 @@ type postfix struct {
 func (w *world) startPostfix(t *testing.T, replace ...string) *postfix {
 	t.Helper()
 	cyrus.Require(t, "postfix", "postmap", "postqueue")
-	p := &postfix{t: t, dir: filepath.Join(w.dir, "postfix"), smtp: w.smtp()}
-	for _, dir := range []string{p.dir, p.dir + "/queue", p.dir + "/data"} {
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	must(t, "chown", "postfix:", p.dir+"/data")
-	example := func(name string) string {
-		text, err := os.ReadFile("../../deploy/postfix/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return strings.NewReplacer(replace...).Replace(string(text))
-	}
-	w.write(t, "postfix/main.cf", fmt.Sprintf(`compatibility_level = 3.6
-queue_directory = %[1]s/queue
-data_directory = %[1]s/data
-maillog_file = %[1]s/log
-maillog_file_prefixes = /
-inet_interfaces = loopback-only
-inet_protocols = ipv4
-myhostname = mta.example.net
-mydestination =
-mynetworks = 127.0.0.0/8
-alias_maps =
-multi_instance_enable = no
-`, p.dir)+example("main.cf"), 0o644)
-	var services strings.Builder
-	for _, s := range []string{p.smtp + " inet n - n - - smtpd", "pickup unix n - n 60 1 pickup", "cleanup unix n - n - 0 cleanup",
-		"qmgr unix n - n 1 1 qmgr", "rewrite unix - - n - - trivial-rewrite", "bounce unix - - n - 0 bounce", "defer unix - - n - 0 bounce",
-		"trace unix - - n - 0 bounce", "verify unix - - n - 1 verify", "flush unix n - n 1000? 0 flush", "proxymap unix - - n - - proxymap",
-		"smtp unix - - n - - smtp", "lmtp unix - - n - - lmtp", "error unix - - n - - error", "retry unix - - n - - error", "discard unix - - n - - discard",
-		"scache unix - - n - 1 scache", "anvil unix - - n - 1 anvil", "showq unix n - n - - showq", "postlog unix-dgram n - n - 1 postlogd"} {
-		services.WriteString(s + "\n")
-	}
-	w.write(t, "postfix/master.cf", services.String()+example("master.cf"), 0o644)
-	must(t, "postconf", "-c", p.dir, "-e", "queue_run_delay=2s", "minimal_backoff_time=1s", "maximal_backoff_time=2s")
-	must(t, "postfix", "-c", p.dir, "check") // makes the queue's directories
-	p.start()
+	dir := filepath.Join(w.dir, "postfix")
+	p := &postfix{Instance: kit.New(t, dir, w.smtp(), replace...), t: t, dir: dir, smtp: w.smtp()}
+	p.Start()
 	return p
 }
-
-// start starts what "postfix start" does, so that it ends with the test, however that ends: a shell hears of that
-// and tells the master, which forgets whose child it is when it changes its user.
-func (p *postfix) start() {
-	p.t.Helper()
-	program := filepath.Join(strings.TrimSpace(must(p.t, "postconf", "-d", "-h", "daemon_directory")), "master")
-	p.master = exec.Command("sh", "-c", `trap 'kill $m' TERM; "$0" -c "$1" & m=$!; wait $m; wait $m`, program, p.dir)
-	p.master.SysProcAttr = harness.ChildAttr()
-	if err := p.master.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	p.t.Cleanup(p.stop)
-	eventually(p.t, func() error {
-		nc, err := net.Dial("tcp", p.smtp)
-		if err == nil {
-			nc.Close()
-		}
-		return err
-	})
-}
-
-func (p *postfix) stop() {
-	if p.t.Failed() {
-		log, _ := os.ReadFile(p.dir + "/log")
-		p.t.Logf("Postfix:\n%s", log)
-	}
-	p.master.Process.Signal(syscall.SIGTERM)
-	late := time.AfterFunc(stopLimit, func() { p.master.Process.Kill() })
-	p.master.Wait() // killed, or told to end: it says so by its status
-	if !late.Stop() {
-		p.t.Error("Postfix did not end and was killed")
-	}
-}
-
-const stopLimit = 30 * time.Second
 
 // send hands a message in by SMTP and returns the reply for each recipient.
 func (p *postfix) send(message string, rcpts ...string) (replies []string) {

@@ -119,8 +119,8 @@ func (s *separateMTA) survives(t *testing.T, fault frontendFault, delivering boo
 
 // connectToBothFrontends fills a new Postfix's connection caches. Each SMTP session has its own connection to the socketmap.
 func (s *separateMTA) connectToBothFrontends(t *testing.T) (sessions []*smtp.Client) {
-	s.postfix.stop()
-	s.postfix.start()
+	s.postfix.Stop()
+	s.postfix.Start()
 	s.awaitStats(t, "(?s)(,frontend[12],[^\n]*,UP,[^\n]*L7OK,.*){4}")
 
 	for range smtpSessions {

@@ -69,8 +69,12 @@ func TestUnattendedPostfix(t *testing.T) {
 type postfixMTA struct{ *postfix.Instance }
 
 func (u *unattendedSite) startPostfix(t *testing.T) postfixMTA {
+	dir, err := os.MkdirTemp("", "postfix") // only its owner can enter t.TempDir
+	must(err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+
 	host, port, _ := strings.Cut(u.cluster.Addr("f1", "lmtp"), ":")
-	p := postfix.New(t, u.real().net.Host(254)+":2525", "[127.0.0.1]:24", "["+host+"]:"+port, "127.0.0.1:7404", u.cluster.Addr("f1", "socketmap"))
+	p := postfix.New(t, dir, u.real().net.Host(254)+":2525", "[127.0.0.1]:24", "["+host+"]:"+port, "127.0.0.1:7404", u.cluster.Addr("f1", "socketmap"))
 	p.Run("postconf", "-e", "smtpd_peername_lookup=no", "in_flow_delay=0", "smtpd_client_connection_count_limit=0")
 	p.Run("postconf", "-X", "queue_run_delay", "minimal_backoff_time", "maximal_backoff_time")
 	p.Start()

@@ -27,15 +27,11 @@ type Instance struct {
 	master *exec.Cmd
 }
 
-// New writes the files. replace are pairs of strings for the example files.
-func New(t testing.TB, smtp string, replace ...string) *Instance {
+// New writes the files into dir, which other users must be able to reach. replace are pairs of strings for the example files.
+func New(t testing.TB, dir, smtp string, replace ...string) *Instance {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "postfix") // not t.TempDir: other users must get in, and paths of sockets are short
 	p := &Instance{Dir: dir, Log: dir + "/log", SMTP: smtp, t: t}
-	p.must(err)
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	p.must(os.Chmod(dir, 0o755))
-	p.Run("install", "-d", dir+"/queue")
+	p.Run("install", "-d", dir, dir+"/queue")
 	p.Run("install", "-d", "-o", "postfix", dir+"/data")
 
 	write := func(name, own string) {
