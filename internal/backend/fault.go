@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"io"
-	"syscall"
 	"slices"
+	"syscall"
 	"time"
 
 	"murder/internal/mbox"
