@@ -110,12 +110,12 @@ func (a ACL) Entries(yield func(identifier, rights string) bool) {
 // Beyond returns the identifiers to which a grants a right that b does not, or denies less.
 func (a ACL) Beyond(b ACL) (ids []string) {
 	for id, rights := range a.Entries {
-		if !strings.HasPrefix(id, "-") && ParseRights(rights)&^b.entry(id) != 0 {
+		if !strings.HasPrefix(id, "-") && ParseRights(rights)&^b.Entry(id) != 0 {
 			ids = append(ids, id)
 		}
 	}
 	for id, rights := range b.Entries {
-		if name, negative := strings.CutPrefix(id, "-"); negative && ParseRights(rights)&^a.entry(id) != 0 {
+		if name, negative := strings.CutPrefix(id, "-"); negative && ParseRights(rights)&^a.Entry(id) != 0 {
 			ids = append(ids, name)
 		}
 	}
@@ -136,20 +136,21 @@ func (a ACL) Common(b ACL) ACL {
 	}
 	for id, rights := range a.Entries {
 		if strings.HasPrefix(id, "-") {
-			add(id, ParseRights(rights)|b.entry(id))
+			add(id, ParseRights(rights)|b.Entry(id))
 		} else {
-			add(id, ParseRights(rights)&b.entry(id))
+			add(id, ParseRights(rights)&b.Entry(id))
 		}
 	}
 	for id, rights := range b.Entries {
-		if strings.HasPrefix(id, "-") && a.entry(id) == 0 {
+		if strings.HasPrefix(id, "-") && a.Entry(id) == 0 {
 			add(id, ParseRights(rights))
 		}
 	}
 	return ACL(text.String())
 }
 
-func (a ACL) entry(identifier string) (r Rights) {
+// Entry returns the rights that are listed for exactly this identifier.
+func (a ACL) Entry(identifier string) (r Rights) {
 	for id, rights := range a.Entries {
 		if id == identifier {
 			r |= ParseRights(rights)

@@ -77,7 +77,7 @@ var doors = map[string]int{
 	"cluster/users/privileged":    4,
 	"cluster/users/userlock":      6,
 	"cluster/mailboxes/undelete":  6,
-	"cluster/mailboxes/provision": 27,
+	"cluster/mailboxes/provision": 32,
 	"cluster/backends/mtawait":    7,
 	"cluster/pairs/syncrep":       27,
 	"cluster/users/userstatus":    10,

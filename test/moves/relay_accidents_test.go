@@ -49,7 +49,7 @@ func (s *relaySite) setScript(t *testing.T, n *cyrus.Node, user, comment string)
 	manageSieve(t, n, user, fmt.Sprintf("PUTSCRIPT \"main\" {%d+}\r\n%s", len(script), script), `SETACTIVE "main"`)
 }
 
-func (s *relaySite) file(t *testing.T, n *cyrus.Node, user, mailbox, id string) {
+func (s *pairSite) file(t *testing.T, n *cyrus.Node, user, mailbox, id string) {
 	t.Helper()
 	text := mailuser.Message(id, 500)
 	s.as(t, n, user, fmt.Sprintf("APPEND %s {%d+}\r\n%s", mailbox, len(text), text))

@@ -53,6 +53,7 @@ func TestAdminCommandsWaitForTheReplica(t *testing.T) {
 		{"mailbox create lee", `LIST "" user.*`, "user.lee"},
 		{"mailbox quota lee 4321K", "GETQUOTAROOT user.lee", "4321"},
 		{"mailbox create --shared team", `LIST "" *`, "team"},
+		{"mailbox share team lee write --yes", "GETACL team", "lee lrswi"},
 		{"mailbox rename lee max --yes", `LIST "" user.*`, "user.max"},
 		{"mailbox delete max --yes", `LIST "" DELETED.*`, "DELETED.user.max"},
 		{"mailbox undelete max --yes", `LIST "" user.*`, "user.max"},

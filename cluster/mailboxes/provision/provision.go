@@ -1,5 +1,5 @@
-// Package provision creates, renames, deletes and erases users and shared mailboxes, and sets their quotas. A coordinator sends
-// ordinary IMAP commands to the backend, which updates the map and its replica as for any client. It also restores
+// Package provision creates, renames, deletes and erases users and shared mailboxes, and sets their quotas and rights. A coordinator
+// sends ordinary IMAP commands to the backend, which updates the map and its replica as for any client. It also restores
 // their deleted messages.
 //
 // The operations are admin routes only. A frontend can only have a user name cleared that has no inbox.

@@ -24,6 +24,10 @@ var (
 		Timeout: changeTimeout, Event: "deleted", Summary: "Plan or apply the deletion of a user or mailbox. On a coordinator."}
 	Erase = admin.Endpoint[EraseRequest, EraseReport]{Method: "POST", Path: "/v1/mailboxes/erase", Access: admin.AccessAdmin,
 		Timeout: changeTimeout, Event: "erased", Summary: "Plan or apply the erasure of a user from all servers and mail backups. On a coordinator."}
+	Share = admin.Endpoint[ShareRequest, ShareReport]{Method: "POST", Path: "/v1/mailboxes/share", Access: admin.AccessAdmin,
+		Timeout: changeTimeout, Event: "shared", Summary: "Plan or apply giving a user or group access to a mailbox. On a coordinator."}
+	Unshare = admin.Endpoint[ShareRequest, ShareReport]{Method: "POST", Path: "/v1/mailboxes/unshare", Access: admin.AccessAdmin,
+		Timeout: changeTimeout, Event: "unshared", Summary: "Plan or apply removing the access of a user or group to a mailbox. On a coordinator."}
 	GetQuota = admin.Endpoint[admin.None, QuotaReport]{Method: "GET", Path: "/v1/quota", Access: admin.AccessAdmin, Timeout: 2 * time.Minute,
 		Summary: "The storage quota and usage of a user or mailbox. On a coordinator.",
 		Query:   []admin.Param{{Name: "name", Summary: "the user or mailbox"}, {Name: "shared", Switch: true, Summary: "the name is a shared mailbox"}}}
@@ -42,6 +46,8 @@ func Routes(s *Service) []admin.Route {
 		Rename.Handle(backends.Replicated(&s.admin, s.rename)),
 		Delete.Handle(backends.Replicated(&s.admin, s.delete)),
 		Erase.Handle(backends.Replicated(&s.admin, s.erase)),
+		Share.Handle(backends.Replicated(&s.admin, s.share)),
+		Unshare.Handle(backends.Replicated(&s.admin, s.unshare)),
 		GetQuota.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (QuotaReport, error) {
 			return s.Quota(ctx, QuotaRequest{Name: r.URL.Query().Get("name"), Shared: r.URL.Query().Has("shared")})
 		}),

@@ -32,7 +32,7 @@ func (u *upgrade) notes(ctx context.Context, s admin.Status) []string {
 		if len(public) > maxListed {
 			public = append(public[:maxListed], "and "+admin.Number(len(public)-maxListed)+" more")
 		}
-		notes = append(notes, `every user can read these shared mailboxes; to close one, run "deleteaclmailbox NAME anyone" in cyradm: `+strings.Join(public, ", "))
+		notes = append(notes, `every user can read these shared mailboxes; to close one, run "murderctl mailbox unshare NAME anyone" on an upgraded coordinator: `+strings.Join(public, ", "))
 	}
 	return notes
 }
