@@ -8,9 +8,14 @@ import (
 
 const (
 	maxAuditRecords = 20_000
-	maxAuditField   = 256
-	maxAuditText    = 1024
+	// maxAccessRecords is a separate limit, so that reading mail pushes out no record of a change.
+	maxAccessRecords = 50_000
+	maxAuditField    = 256
+	maxAuditText     = 1024
 )
+
+// AuditAccess is the kind of a record of access to another user's mail. Nodes propose it only from Version8 on.
+const AuditAccess = "access"
 
 // AuditResult is how an action ended. The values are stored.
 type AuditResult uint8
@@ -28,7 +33,7 @@ type AuditRecord struct {
 	Node    string // that carried out the action
 	By      string // the administrator; empty for the cluster
 	From    string // how the request reached the node
-	Kind    string // of the subject: admin, node, backend or mailbox
+	Kind    string // of the subject: admin, node, backend, mailbox or access
 	Subject string
 	Text    string
 	Result  AuditResult
@@ -74,9 +79,15 @@ func (r AuditRecord) Action() string {
 	return action
 }
 
+const accessShares = "r"
+
 // share is the part of the log that a record counts against: its writer, a NUL and its action. Each node has two writers:
-// its administrators, and its automatic actions.
+// its administrators, and its automatic actions. For access, each kind of reader on a node is a writer, and each
+// reader has a share: so neither many users nor one busy reader push out the visit of an administrator.
 func (r AuditRecord) share() string {
+	if r.Kind == AuditAccess {
+		return accessShares + r.Node + " " + r.Action() + "\x00" + r.By
+	}
 	if r.By == "" {
 		return "c" + r.Node + "\x00" + r.Action()
 	}
@@ -94,8 +105,9 @@ func (m *Machine) recordAudit(r AuditRecord) Result {
 		}
 		return Result{}
 	}
-	if m.audit.len() >= maxAuditRecords {
-		m.dropAudit(m.expendableAudit())
+	access := r.Kind == AuditAccess
+	if access && m.accessRecords >= maxAccessRecords || !access && m.audit.len()-m.accessRecords >= maxAuditRecords {
+		m.dropAudit(m.expendableAudit(access))
 	}
 	m.indexAudit(r)
 	return Result{}
@@ -103,12 +115,15 @@ func (m *Machine) recordAudit(r AuditRecord) Result {
 
 // expendableAudit returns the oldest record of the most frequent action of the writer that has the most. So a compromised
 // node cannot push out what was done elsewhere, and hourly backups or a large drain cannot push out a restore.
-func (m *Machine) expendableAudit() (oldest indexKey) {
+func (m *Machine) expendableAudit(access bool) (oldest indexKey) {
 	var current, largest struct {
 		writer, share string
 		total, most   int
 	}
 	m.auditCounts.Scan(func(share string, n int) bool {
+		if strings.HasPrefix(share, accessShares) != access {
+			return access // they are sorted last
+		}
 		if writer, _, _ := strings.Cut(share, "\x00"); writer != current.writer {
 			current.writer, current.total, current.most = writer, 0, 0
 		}
@@ -133,11 +148,17 @@ func (m *Machine) indexAudit(r AuditRecord) {
 	m.auditWriters.Set(k)
 	n, _ := m.auditCounts.Get(k.s)
 	m.auditCounts.Set(k.s, n+1)
+	if r.Kind == AuditAccess {
+		m.accessRecords++
+	}
 }
 
 func (m *Machine) dropAudit(k indexKey) {
 	m.audit.delete(k.t)
 	m.auditWriters.Delete(k)
+	if strings.HasPrefix(k.s, accessShares) {
+		m.accessRecords--
+	}
 	if n, _ := m.auditCounts.Delete(k.s); n > 1 {
 		m.auditCounts.Set(k.s, n-1)
 	}

@@ -131,3 +131,35 @@ func TestLockCoversBothSpellingsOfADot(t *testing.T) {
 		}
 	}
 }
+
+func TestAccessFloodDropsOnlyTheFloodersRecords(t *testing.T) {
+	r := rigAtVersion5(t)
+	kept := []AuditRecord{
+		{At: 1, Node: "f1", By: "cyrus", Kind: "admin", Text: "was deleted"},
+		{At: 2, Node: "f1", By: "ann", Kind: AuditAccess, Text: "was opened by another user"},
+		{At: 3, Node: "f1", By: "cyrus", Kind: AuditAccess, Text: "was opened by an administrator"},
+	}
+	for _, rec := range kept {
+		r.do(RecordAudit{rec})
+	}
+	flood := func(m *Machine, from, n int64, rec AuditRecord) {
+		for rec.At = from; rec.At < from+n; rec.At++ {
+			m.recordAudit(rec)
+		}
+		m.view = nil
+	}
+	reader := AuditRecord{Node: "f1", By: "bob", Kind: AuditAccess, Text: "was opened by another user"}
+	flood(r.m, 1e6, maxAccessRecords, reader)
+	flood(r.m, 2e6, maxAuditRecords, AuditRecord{Node: "c1", By: "root"})
+
+	m := r.reloaded()
+	flood(m, 3e6, 10, reader)
+	if m.accessRecords != maxAccessRecords || m.audit.len() != maxAccessRecords+maxAuditRecords {
+		t.Errorf("%d records, %d of them of access", m.audit.len(), m.accessRecords)
+	}
+	for _, rec := range kept {
+		if !m.View().Audited(rec) {
+			t.Errorf("%+v was dropped", rec)
+		}
+	}
+}

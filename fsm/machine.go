@@ -44,21 +44,22 @@ type Machine struct {
 	protections table[mbox.Server, Protection]
 	credentials table[string, Credential]
 
-	sessionHolds *index                 // session, name
-	deadlines    *index                 // deadline, session
-	tombAge      *index                 // index, name
-	cutAge       *index                 // index, name
-	departureAge *index                 // index, key
-	reuseStates  *index                 // state, clock, name
-	eventNames   *index                 // name, number
-	refusals     *index                 // number
-	marks        *index                 // number
-	subjects     *index                 // ID of a binding
-	revocations  *index                 // index, key
-	auditWriters *index                 // share, key
-	auditCounts  btree.Map[string, int] // by share
-	jobIndexes   jobIndexes
-	backendNames btree.Map[string, mbox.Server] // by authname and former name
+	sessionHolds  *index                 // session, name
+	deadlines     *index                 // deadline, session
+	tombAge       *index                 // index, name
+	cutAge        *index                 // index, name
+	departureAge  *index                 // index, key
+	reuseStates   *index                 // state, clock, name
+	eventNames    *index                 // name, number
+	refusals      *index                 // number
+	marks         *index                 // number
+	subjects      *index                 // ID of a binding
+	revocations   *index                 // index, key
+	auditWriters  *index                 // share, key
+	auditCounts   btree.Map[string, int] // by share
+	accessRecords int
+	jobIndexes    jobIndexes
+	backendNames  btree.Map[string, mbox.Server] // by authname and former name
 
 	// What follows is not replicated.
 	view        *View

@@ -13,7 +13,8 @@ const (
 	EventMailbox = "mailbox"
 	EventNode    = "node"
 	EventBackend = "backend"
-	EventAdmin   = "admin" // an administrator's action
+	EventAdmin   = "admin"  // an administrator's action
+	EventAccess  = "access" // to another user's mail
 )
 
 // Results of an action in the audit log.
@@ -32,7 +33,7 @@ const (
 // SiteEvent is something that happened to a mailbox, a node or a backend, or that an administrator did.
 type SiteEvent struct {
 	At      time.Time `json:"at"`
-	Kind    string    `json:"kind"`              // mailbox, node, backend, admin
+	Kind    string    `json:"kind"`              // mailbox, node, backend, admin, access
 	Subject string    `json:"subject,omitempty"` // the mailbox, node, backend or user
 	Text    string    `json:"text"`              // continues the subject: "became the leader"
 	Bad     bool      `json:"bad,omitempty"`     // a failure
@@ -50,7 +51,8 @@ type EventQuery struct {
 	Kind    string    `json:"kind,omitempty"`
 	Subject string    `json:"subject,omitempty"` // a part of it, in any case
 	Limit   int       `json:"limit,omitempty"`
-	By      string    `json:"by,omitempty"` // the administrator, in any case
+	By      string    `json:"by,omitempty"`      // the administrator, in any case
+	Readers string    `json:"readers,omitempty"` // a user: only who has got their mail
 	Before  time.Time `json:"before,omitzero"`
 }
 
@@ -68,7 +70,8 @@ var (
 	ListEvents = Endpoint[None, EventList]{Method: "GET", Path: "/v1/events", Access: AccessRead,
 		Summary: "List the latest events of mailboxes, nodes and backends, and the audit log, newest first.",
 		Query: []Param{
-			{Name: "kind", Summary: "`mailbox`, `node`, `backend`, or `admin` for the audit log"},
+			{Name: "kind", Summary: "`mailbox`, `node`, `backend`, `admin` for the audit log, or `access` for who has opened other users' mail"},
+			{Name: "readers", Summary: "only who has opened, exported or restored this user's mail"},
 			{Name: "subject", Summary: "a part of the name"},
 			{Name: "by", Summary: "only what this administrator did, or `cluster`"},
 			{Name: "before", Summary: "only events before this time"},
@@ -79,6 +82,9 @@ var (
 // Values returns the parameters of ListEvents.
 func (q EventQuery) Values() url.Values {
 	v := url.Values{"kind": {q.Kind}, "subject": {q.Subject}, "limit": {strconv.Itoa(q.Limit)}, "by": {q.By}}
+	if q.Readers != "" {
+		v.Set("readers", q.Readers)
+	}
 	if !q.Before.IsZero() {
 		v.Set("before", q.Before.Format(time.RFC3339Nano))
 	}

@@ -21,8 +21,9 @@ type UserStatus struct {
 	Script *SieveScript `json:"script,omitempty"` // the active one, if it could be read
 	Backup *UserBackup  `json:"backup,omitempty"` // if the site backs up its mail
 
-	Deliveries []Delivery `json:"deliveries"` // newest first; at most 100, of the last 24 hours
-	Logins     []Login    `json:"logins"`     // likewise
+	Deliveries []Delivery  `json:"deliveries"`        // newest first; at most 100, of the last 24 hours
+	Logins     []Login     `json:"logins"`            // likewise
+	Readers    []SiteEvent `json:"readers,omitempty"` // other people's access to the mail; newest first, at most 100
 
 	Frontends []string          `json:"frontends"`         // that reported their records
 	Missing   map[string]string `json:"missing,omitempty"` // why a frontend did not

@@ -87,6 +87,9 @@ func (x *Exchange) Next(response []byte) (challenge []byte, done bool, err error
 	}
 	x.over = true
 	x.result.Mech, x.result.Secret = x.mech, x.secret
+	if err == nil {
+		x.m.auditLogin(x.conn, x.result.Account)
+	}
 	return nil, err == nil, x.m.settle(x.ctx, began, x.conn, attempt{x.mech, x.user, x.as}, err)
 }
 

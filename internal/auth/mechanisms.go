@@ -104,6 +104,7 @@ type Config struct {
 	// Further are mechanisms beside those of this package, by name: tokens and tickets.
 	Further map[string]Mechanism
 
+	Audit   func(Access)          // must not block; nil for none
 	Recent  *recent.Log           // records logins; nil for none
 	Logger  *slog.Logger          // nil discards
 	Metrics prometheus.Registerer // nil for none
@@ -227,6 +228,9 @@ func (m *Mechanisms) Password(ctx context.Context, user, password string, c Conn
 		account, err = result.Account, sourceErr(err)
 	}
 	account.Mech = "password"
+	if err == nil {
+		m.auditLogin(c, account)
+	}
 	return account, m.settle(ctx, began, c, attempt{"password", name, target}, err)
 }
 

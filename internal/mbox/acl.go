@@ -177,6 +177,16 @@ func (a ACL) RightsOf(user UserID, groups []string) Rights {
 	return grant &^ deny
 }
 
+// MayRead reports whether the user has the right to read, or would have as a member of some group. It ignores negative entries.
+func (a ACL) MayRead(user UserID) bool {
+	for id, rights := range a.Entries {
+		if ParseRights(rights).Has(Read) && (matches(id, user, nil) || strings.HasPrefix(id, "group:")) {
+			return true
+		}
+	}
+	return false
+}
+
 func matches(identifier string, user UserID, groups []string) bool {
 	if identifier == "anyone" || identifier == string(user) {
 		return true

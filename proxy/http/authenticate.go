@@ -26,6 +26,7 @@ type credentials struct {
 	user    string
 	by      string
 	admin   bool
+	byAdmin bool
 	basis   auth.Credential
 	rights  uint64 // auth.Mechanisms.RightsVersion before the check
 	expires time.Time
@@ -51,7 +52,7 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request, c *session
 			c.log.Info("login", append([]any{"user", account.Name, "tls", c.secure}, account.Facts()...)...)
 		}
 		c.verified = credentials{digest: digest, user: account.Name, by: account.By, admin: account.Admin, basis: account.Credential,
-			rights: rights, expires: time.Now().Add(verifiedFor)}
+			byAdmin: account.ByAdmin, rights: rights, expires: time.Now().Add(verifiedFor)}
 		return account.Name, true
 	}
 	outcome := "unavailable"

@@ -178,6 +178,7 @@ func (s *Server) checkResponse(res *http.Response) error {
 	}
 	if !to.anonymous && res.StatusCode/100 == 2 {
 		s.cfg.Backends.LoginEnded(to.server, backend.HTTP, nil)
+		s.auditAccess(res.Request, to)
 	}
 	if err := s.awaitReplica(res, to); err != nil {
 		return err

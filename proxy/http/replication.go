@@ -25,15 +25,18 @@ const maxHeld = 1 << 20
 func (s *Server) admitUpload(r *http.Request, to *route) (err error) {
 	// Also without synchronous replication, which may be turned on during the request.
 	to.effect = effectOf(r)
+	var body []byte
+	if isJMAPCall(r.URL.Path) && to.upload != nil {
+		if body, r.Body, err = readAhead(r.Body, maxInspected); err != nil {
+			return err
+		}
+		to.accounts = jmapAccounts(body)
+	}
 	if to.effect != stores || !s.cfg.Uploads.Synchronous(to.server) {
 		return nil
 	}
 
 	if isJMAPCall(r.URL.Path) {
-		var body []byte
-		if body, r.Body, err = readAhead(r.Body, maxInspected); err != nil {
-			return err
-		}
 		if to.effect, to.own = jmapEffect(body, to.user); to.effect != stores {
 			return nil
 		}

@@ -1,5 +1,5 @@
 // Package http is the frontend for CalDAV, CardDAV and JMAP. It authenticates each request, looks up the user's INBOX,
-// and passes the request to that backend under the proxy identity. It parses no body, except to tell JMAP's reads from uploads.
+// and passes the request to that backend under the proxy identity. It parses no body, except for the methods and accounts of JMAP.
 //
 // Unlike Cyrus's frontend it does not route by the mailbox in the path: a backend refuses every user whose INBOX is
 // elsewhere (Cyrus: my_caldav_auth in imap/http_caldav.c), so only the user's own backend can serve them.

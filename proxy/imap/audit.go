@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"murder/internal/auth"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
@@ -114,5 +115,20 @@ func changeOutcome(relayed []byte, err error) (failure string, unknown bool) {
 		return err.Error(), true
 	default: // a referred client repeats the command at the backend
 		return r.Error(), r == errOutcome || strings.HasPrefix(r.code, "REFERRAL")
+	}
+}
+
+// auditOpen reports that the client has got at the messages of a mailbox, unless it is the user's own.
+func (s *session) auditOpen(name mbox.Name) {
+	if !s.view.Owns(name) {
+		s.cfg.Auth.Opened(s.authConn(), auth.Account{Name: string(s.user), Admin: s.admin, By: s.by, ByAdmin: s.byAdmin}, name)
+	}
+}
+
+// auditNamed is auditOpen where only the backend sees the result, so the rights in the map decide.
+func (s *session) auditNamed(ext string) {
+	name, err := s.view.Internal(mbox.Extern(ext))
+	if e, found := s.active(name); err == nil && found && e.ACL.MayRead(s.user) {
+		s.auditOpen(name)
 	}
 }

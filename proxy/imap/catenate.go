@@ -216,7 +216,14 @@ func (k *catenate) url(link string) error {
 	if strings.ContainsAny(link, "\r\n\x00") { // Cyrus writes it into its answer as it is
 		return fmt.Errorf("%w: line break in a URL", imapwire.ErrSyntax)
 	}
-	if part, ok := parsePart(link); ok {
+	part, ok := parsePart(link)
+	if ext, err := mbox.EncodeUTF7(part.mailbox); err == nil && ext != "" { // also if only Cyrus understands the rest
+		if k.s.utf8() {
+			ext = part.mailbox
+		}
+		k.s.auditNamed(ext)
+	}
+	if ok {
 		if part.mailbox == "" && part.validity == "" { // not a new mailbox of the same name
 			part.validity = fmt.Sprint(k.s.sel.validity)
 		}

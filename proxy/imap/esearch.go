@@ -107,6 +107,7 @@ func (s *session) searchAt(tag string, server mbox.Server, items []listed, crite
 		if err != nil {
 			return not, err
 		}
+		s.auditOpen(item.entry.Name)
 		so.Net.SetDeadline(time.Now().Add(s.cfg.Limits.BackendStall))
 		untagged, err := so.Run("UID SEARCH " + string(criteria))
 		if errors.As(err, &refused) {

@@ -23,6 +23,9 @@ func (s *session) atMailbox(c *command) error {
 		if c.name == "STATUS" {
 			return s.passStatus(e.Location.Server(), c)
 		}
+		if c.name == "DUMP" {
+			s.auditOpen(e.Name)
+		}
 		return s.pass(e.Location.Server(), c, changeOf(e.Name))
 	})
 	if err != nil {

@@ -48,6 +48,9 @@ func (s *session) elsewhere(server mbox.Server, ext string) error {
 	case public == "", v.refers == nobody, v.refers == administrators && !s.admin, v.refers == whereSet && !s.cfg.Referrals.Status:
 		return nil
 	}
+	if s.command == "SELECT" || s.command == "EXAMINE" {
+		s.auditNamed(ext)
+	}
 	s.unsynced = s.unsynced || v.barrier // what the client changes there, it finds here
 	// Cyrus: imapd_refer.
 	return no("REFERRAL imap://;AUTH=*@"+public+"/"+urlMailbox(ext, s.utf8()), "Remote mailbox")

@@ -83,6 +83,9 @@ func (s *session) rename(c *command) error {
 	}
 	s.special.forget()
 	if st, _, _ := imapwire.ParseStatus(x.tagged); st == imapwire.OK {
+		if s.view.Owns(name) { // another user's folder may now be the client's own
+			s.auditOpen(source)
+		}
 		s.freeName(source)
 	}
 	return s.conclude(c, x)

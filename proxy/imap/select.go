@@ -75,6 +75,7 @@ func (s *session) selectAt(c *command, ext string, e mbox.Entry) (*exchange, err
 	}
 	switch st, code, _ := imapwire.ParseStatus(x.tagged); {
 	case st == imapwire.OK:
+		s.auditOpen(e.Name)
 		s.opened(selection{at: s.at(server), name: e.Name, ext: ext, fence: fence, examined: c.name == "EXAMINE",
 			validity: x.state.validity, fixed: imapwire.CodeName(code) == "READ-ONLY"})
 		if bytes.Contains(bytes.ToUpper(c.Rest()), []byte("VENDOR.")) { // Cyrus: VENDOR.CMU-INCLUDE-EXPUNGED shows other messages

@@ -32,6 +32,7 @@ func TestDAV(t *testing.T) {
 	t.Run("attachment", s.attachment)
 	t.Run("share and invite", s.shareAndInvite)
 	t.Run("JMAP", s.jmap)
+	t.Run("readers", s.readers)
 	t.Run("connection reuse", s.connectionReuse)
 	t.Run("TLS", func(t *testing.T) { s.vdirsyncer(t, s.tlsURL, "tls1", "tls2") })
 	t.Run("wrong proxy password", s.wrongProxyPassword)

@@ -39,7 +39,7 @@ var doors = map[string]int{
 	"cluster/backends/enroll":     15,
 	"cluster/members/election":    4,
 	"cluster/console":             10,
-	"cluster/operator/events":     4,
+	"cluster/operator/events":     6,
 	"cluster/mailboxes/search":    4,
 	"cluster/service/timeline":    2,
 	"cluster/pairs/failover":      29,

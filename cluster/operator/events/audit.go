@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -70,14 +71,23 @@ func (o *outbox) put(r fsm.AuditRecord) {
 	}
 }
 
-// expendable returns the index of the oldest record of the most frequent action.
-func expendable(records []fsm.AuditRecord) int {
-	counts, most := make(map[string]int), 0
+// expendable returns the index of the oldest record of the most frequent action, by whoever has done that most often.
+func expendable(records []fsm.AuditRecord) (worst int) {
+	actions, actors := make(map[string]int), make(map[[2]string]int)
 	for _, r := range records {
-		counts[r.Action()]++
-		most = max(most, counts[r.Action()])
+		actions[r.Action()]++
+		actors[[2]string{r.Action(), r.By}]++
 	}
-	return slices.IndexFunc(records, func(r fsm.AuditRecord) bool { return counts[r.Action()] == most })
+	weight := func(r fsm.AuditRecord) int {
+		return actions[r.Action()]*len(records) + actors[[2]string{r.Action(), r.By}]
+	}
+	most := 0
+	for i, r := range records {
+		if w := weight(r); w > most {
+			worst, most = i, w
+		}
+	}
+	return worst
 }
 
 func (o *outbox) drop(r fsm.AuditRecord) {
@@ -241,6 +251,9 @@ func (s *Service) save() {
 // commitPending sends the outbox to the cluster until ctx ends.
 func (s *Service) commitPending(ctx context.Context) {
 	defer s.save()
+	defer func() { s.closeVisits(s.host.Now().Add(userPeriod)) }()
+	minute := time.NewTicker(time.Minute)
+	defer minute.Stop()
 	for {
 		for _, r := range s.outbox.pending() {
 			if !s.enabled() || s.host.Leader() == "" || s.commit(ctx, r) != nil {
@@ -259,6 +272,8 @@ func (s *Service) commitPending(ctx context.Context) {
 		select {
 		case <-s.outbox.wake:
 		case <-retry:
+		case <-minute.C:
+			s.closeVisits(s.host.Now())
 		case <-ctx.Done():
 			return
 		}
@@ -278,14 +293,17 @@ func eventOf(r fsm.AuditRecord) admin.SiteEvent {
 	if r.Kind != admin.EventNode { // those are observations
 		e.By, e.Result = cmp.Or(r.By, byCluster), resultNames[r.Result]
 	}
+	if strings.HasPrefix(r.Text, opened) { // see recordVisit
+		e.Kind, e.Result = admin.EventAccess, admin.ResultOK
+	}
 	return e
 }
 
 // auditLog returns the latest matching records of the replicated log.
-func auditLog(v *fsm.View, q admin.EventQuery) (list []admin.SiteEvent) {
+func auditLog(v *fsm.View, wanted func(admin.SiteEvent) bool, limit int) (list []admin.SiteEvent) {
 	for r := range v.AuditLog {
-		if e := eventOf(r); matches(e, q) {
-			if list = append(list, e); len(list) >= q.Limit {
+		if e := eventOf(r); wanted(e) {
+			if list = append(list, e); len(list) >= limit {
 				break
 			}
 		}

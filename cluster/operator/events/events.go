@@ -13,9 +13,11 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/admin/names"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/internal/mbox"
 )
 
 var callList = service.Method[admin.EventQuery, []admin.SiteEvent]{Name: "events", Access: service.Relayed}
@@ -30,10 +32,13 @@ const (
 
 // Service records and lists events. Call Register before the node starts.
 type Service struct {
+	Namespace mbox.Namespace
+
 	host        *service.Host
 	leaderSince atomic.Pointer[time.Time] // nil unless this node leads
 	latest      atomic.Pointer[request]
 	outbox      outbox
+	visits      visits
 }
 
 // Register adds the service to a node that runs the given version of murderd. pendingFile keeps the audit records that
@@ -52,11 +57,22 @@ func (s *Service) Register(h *service.Host, version, pendingFile string) {
 			for _, r := range s.outbox.pending() {
 				list = append(list, eventOf(r))
 			}
-			list = slices.DeleteFunc(list, func(e admin.SiteEvent) bool { return !matches(e, q) })
+			wanted := s.filter(q)
+			list = slices.DeleteFunc(list, func(e admin.SiteEvent) bool { return !wanted(e) })
 			slices.SortStableFunc(list, byTime)
 			return list[len(list)-min(len(list), max(q.Limit, 0)):], nil
 		}),
 	}})
+}
+
+// filter leaves out access to mail unless a query is narrow, because that would hide the other events.
+func (s *Service) filter(q admin.EventQuery) func(admin.SiteEvent) bool {
+	if q.Readers != "" {
+		reads := s.readsOf(q.Readers)
+		return func(e admin.SiteEvent) bool { return reads(e) && matches(e, q) }
+	}
+	narrow := q.Kind == admin.EventAccess || q.Subject != "" || q.By != ""
+	return func(e admin.SiteEvent) bool { return (narrow || e.Kind != admin.EventAccess) && matches(e, q) }
 }
 
 // matches takes the kind "admin" for the whole audit log, which also has the cluster's actions on backends.
@@ -79,9 +95,9 @@ func (s *Service) list(ctx context.Context, q admin.EventQuery) (list admin.Even
 		_, _ = s.host.Barrier(current) // without a quorum, the local replica is what there is
 		cancel()
 	}
-	v := s.host.State()
-	audited := auditLog(v, q)
-	for _, e := range recorded.Items {
+	v, wanted := s.host.State(), s.filter(q)
+	audited := auditLog(v, wanted, q.Limit)
+	for _, e := range slices.DeleteFunc(recorded.Items, func(e admin.SiteEvent) bool { return !wanted(e) }) { // 0.6.0 ignores Readers
 		same := func(a admin.SiteEvent) bool { return a.At.Equal(e.At) && slices.Equal(a.Nodes, e.Nodes) }
 		if i := slices.IndexFunc(audited, same); i >= 0 && audited[i].Result == admin.ResultUnfinished {
 			audited[i] = e
@@ -90,7 +106,11 @@ func (s *Service) list(ctx context.Context, q admin.EventQuery) (list admin.Even
 		}
 	}
 	all := merge(audited)
-	if q.Kind == "" || q.Kind == admin.EventMailbox {
+	exists := func(name mbox.Name) bool { _, found := v.Get(name); return found }
+	switch {
+	case q.Readers != "" && len(all) == 0 && !slices.ContainsFunc(names.Spellings(s.Namespace, q.Readers, true), exists):
+		return list, &admin.Error{Code: http.StatusNotFound, Message: "there is no such user or mailbox, and no record of access to it"}
+	case q.Readers == "" && (q.Kind == "" || q.Kind == admin.EventMailbox):
 		all = append(history(v, q), all...)
 	}
 	slices.SortStableFunc(all, byTime)
@@ -140,17 +160,17 @@ func Routes(s *Service) []admin.Route {
 		admin.ListEvents.HandleRequest(func(ctx context.Context, r *http.Request, _ admin.None) (admin.EventList, error) {
 			v := r.URL.Query()
 			limit, err := strconv.Atoi(cmp.Or(v.Get("limit"), "0"))
-			q := admin.EventQuery{Kind: v.Get("kind"), Subject: v.Get("subject"), Limit: cmp.Or(limit, defaultLimit), By: v.Get("by")}
+			q := admin.EventQuery{Kind: v.Get("kind"), Subject: v.Get("subject"), Limit: cmp.Or(limit, defaultLimit), By: v.Get("by"), Readers: v.Get("readers")}
 			problem := ""
 			switch {
 			case err != nil || limit < 0 || limit > maxLimit:
 				problem = "limit must be a number from 1 to 1000"
-			case !slices.Contains([]string{"", admin.EventMailbox, admin.EventNode, admin.EventBackend, admin.EventAdmin}, q.Kind):
-				problem = "kind must be mailbox, node, backend or admin"
+			case !slices.Contains([]string{"", admin.EventMailbox, admin.EventNode, admin.EventBackend, admin.EventAdmin, admin.EventAccess}, q.Kind):
+				problem = "kind must be mailbox, node, backend, admin or access"
 			case v.Has("before") && q.Before.UnmarshalText([]byte(v.Get("before"))) != nil:
 				problem = "before must be a time in RFC 3339 format"
-			case max(len(q.Subject), len(q.By)) > maxSubject:
-				problem = "subject and by must have at most 1024 bytes"
+			case max(len(q.Subject), len(q.By), len(q.Readers)) > maxSubject:
+				problem = "subject, by and readers must have at most 1024 bytes"
 			default:
 				return s.list(ctx, q)
 			}

@@ -63,6 +63,8 @@ type Config struct {
 	UnprotectedFrom func(*fsm.View, mbox.Server) time.Time
 	// LastSaved returns nil if the mail is not backed up.
 	LastSaved func(ctx context.Context, inbox mbox.Name) *admin.UserBackup
+	// Readers returns other people's latest access to a user's mail.
+	Readers func(inbox mbox.Name) []admin.SiteEvent
 	// TraceDir is where Recent is saved.
 	TraceDir string
 }
@@ -186,6 +188,9 @@ func (s *Service) gather(ctx context.Context, caller identity.Role, name string,
 	lookups.Go(func() { f.accounts = s.otherAccounts(ctx, &f) })
 	if s.cfg.LastSaved != nil {
 		lookups.Go(func() { status.Backup = s.cfg.LastSaved(ctx, who.Inbox) })
+	}
+	if s.cfg.Readers != nil {
+		status.Readers = s.cfg.Readers(who.Inbox)
 	}
 	if seesMail(caller) {
 		lookups.Go(func() { status.Script, f.scriptProblem = s.checkScript(ctx, &f) })

@@ -22,7 +22,7 @@ import (
 func newMailbox(c *ctl) *cobra.Command {
 	return group("mailbox", "Create, find, delete and undelete mailboxes, and repair the map",
 		newMailboxCreate(c), newMailboxRename(c), newMailboxDelete(c), newMailboxQuota(c), newMailboxShare(c), newMailboxUnshare(c),
-		newMailboxList(c), newMailboxSearch(c), newMailboxShow(c), newMailboxHistory(c), newMailboxConflicts(c), newMailboxReservations(c),
+		newMailboxList(c), newMailboxSearch(c), newMailboxShow(c), newMailboxHistory(c), newMailboxReaders(c), newMailboxConflicts(c), newMailboxReservations(c),
 		newMailboxUndelete(c), newMailboxUnexpunge(c), newMailboxExport(c), newMailboxErase(c),
 		newMailboxResolve(c), newMailboxDeleteCopy(c), newMailboxRelease(c), newMailboxRestoreRecord(c), newMailboxRemoveRecord(c))
 }

@@ -22,7 +22,7 @@ func newUserStatus(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "status NAME", Short: "Check whether mail works for a user right now", Args: cobra.ExactArgs(1),
 		Long: "Tests whether the user can log in, receive mail, edit filters and change folders, and lists the latest\n" +
-			"deliveries and logins of all frontends. It names the active Sieve script, and what that discards, forwards\n" +
+			"deliveries, logins and access by others. It names the active Sieve script, and what that discards, forwards\n" +
 			"or files. NAME is a login name or a mail address. No password is tested\n" +
 			"and no message is sent. -o wide lists more records, and the folders. Exits with 1 if a check fails.",
 		Example: "  murderctl user status jane\n" +
@@ -88,8 +88,12 @@ func printUserStatus(w io.Writer, s admin.UserStatus, wide bool) error {
 		}
 		logins.Row(l.At.Local().Format(time.DateTime), l.Protocol, l.Node, l.Peer, result)
 	}
+	readers := output.Table{Head: []string{"ACCESS BY OTHERS", "BY", "FROM", "EVENT"}, Foot: recordsFoot("access by others", shown(len(s.Readers)), len(s.Readers))}
+	for _, e := range s.Readers[:shown(len(s.Readers))] {
+		readers.Row(e.At.Local().Format(time.DateTime), e.By, e.From, e.Subject+" "+e.Text)
+	}
 	fmt.Fprintln(w, s.Summary)
-	for _, t := range []output.Table{checks, folders, deliveries, logins} {
+	for _, t := range []output.Table{checks, folders, deliveries, logins, readers} {
 		fmt.Fprintln(w)
 		if err := output.Print(w, output.TableFormat, nil, t); err != nil {
 			return err

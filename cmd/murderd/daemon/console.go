@@ -44,6 +44,7 @@ type webConsole struct {
 
 // registerConsole adds the services whose data only the console and murderctl show.
 func (d *daemon) registerConsole(h *clusterservice.Host) {
+	d.events.Namespace = namespace(&d.cfg.Namespace)
 	d.events.Register(h, version, filepath.Join(d.cfg.Node.DataDir, "audit-pending.json"))
 	d.console.guard.Register(h, d.privilegesOf)
 	d.audit = h.Audit

@@ -35,7 +35,7 @@ func (d *daemon) mechanisms() (*auth.Mechanisms, error) {
 			return ok && (e.State == mbox.Active || e.Transfer)
 		},
 		Locked: d.userLocked, Bindings: &d.locks, Suspended: d.removal.Err, Canonical: canonical(&d.cfg.Namespace), Recent: &d.userStatus.Recent,
-		Logger: d.log, Metrics: d.reg,
+		Audit: d.events.Opened, Logger: d.log, Metrics: d.reg,
 	})
 	d.users.login.Store(m)
 	return m, nil

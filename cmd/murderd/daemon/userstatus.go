@@ -23,6 +23,7 @@ func (d *daemon) registerUserStatus(h *clusterservice.Host) {
 		},
 		Bypassed:        func() bool { return !d.domains.LastBackendLookup().IsZero() },
 		UnprotectedFrom: syncrep.UnprotectedFrom,
+		Readers:         d.events.Readers,
 		LastSaved:       d.mailBackup.LastSaved,
 		TraceDir:        d.traceDir(),
 	}
