@@ -69,7 +69,7 @@ var doors = map[string]int{
 	"cluster/members/rollback":    9,
 	"cluster/service":             40,
 	"cluster/operator/settings":   5,
-	"cluster/users/sessions":      10,
+	"cluster/users/sessions":      11,
 	"cluster/operator/status":     15,
 	"cluster/consensus/storage":   26,
 	"cluster/peer/transport":      47,

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"murder/test/kit/imapline"
 	"murder/test/kit/mailuser"
 	"murder/test/kit/safety"
 )
@@ -64,8 +65,16 @@ func TestShareAndUnshare(t *testing.T) {
 	s.wantOutput(t, "mailbox share user/jane/Plans/new group:root read --yes")
 	s.wantRefusal(t, "mailbox unshare jane boss", "boss keeps access through the entry anyone on user.jane.Plans.",
 		"boss, if in group:root, keeps access through the entry group:root on user.jane.Plans.new.")
+	open, err := imapline.Login(s.Addr("f1", "imap"), "boss", mailuser.Password)
+	noError(t, err)
+	defer open.Close()
+	_, err = open.OK("SELECT %s", below)
+	noError(t, err)
 	for range 2 {
 		s.wantOutput(t, "mailbox unshare jane boss --yes", "user.jane boss none 4")
+	}
+	if _, err := open.OK("FETCH 1 BODY.PEEK[]"); err == nil {
+		t.Error(safety.Violation + "an open session still reads the folder")
 	}
 	may(false, "EXAMINE "+below)
 	may(true, "EXAMINE "+plans)

@@ -44,6 +44,8 @@ type Config struct {
 	// RemoveOldFiles removes what moves have left of the user with an inbox's unique ID, and describes what stays permanently.
 	RemoveOldFiles func(ctx context.Context, uniqueID string) (remains []string, err error)
 	Backups        Backups
+	// KickAll is sessions.Service.KickAll.
+	KickAll func(ctx context.Context, user string, match func(admin.Session) bool, reason string) (complete bool)
 }
 
 // Service changes mailboxes on their backends. Call Register before the node starts.

@@ -123,7 +123,34 @@ func (s *Service) setRights(ctx context.Context, req ShareRequest) (ShareReport,
 		}
 	}
 	r.Applied = true
+	s.closeFolders(ctx, d, &r)
 	return r, nil
+}
+
+// closeFolders disconnects the sessions that may have lost rights on their selected folder. Cyrus reads the rights only at
+// SELECT (index.c, index_open_mailbox). A removed entry always counts, because an interrupted run may have removed it.
+func (s *Service) closeFolders(ctx context.Context, d directory, r *ShareReport) {
+	reduced := make(map[mbox.Name]bool)
+	for _, f := range r.Folders {
+		if f.After == "" || mbox.ParseRights(f.Before)&^mbox.ParseRights(f.After) != 0 {
+			reduced[f.Name] = true
+		}
+	}
+	user := r.Who
+	if user == anyone || strings.HasPrefix(user, "group:") {
+		user = ""
+	}
+
+	owner, _ := d.ns.Owner(r.Name)
+	affected := func(session admin.Session) bool {
+		return session.User != string(owner) && slices.ContainsFunc([]bool{false, true}, func(utf8 bool) bool {
+			name, err := d.ns.View(mbox.UserID(session.User), session.Admin, utf8).Internal(mbox.Extern(session.Mailbox))
+			return err == nil && reduced[name]
+		})
+	}
+	if len(reduced) > 0 && !s.cfg.KickAll(ctx, user, affected, "the rights on the selected mailbox have changed") {
+		r.Notes = append(r.Notes, "Not all sessions could be checked, and one that has a folder open keeps its rights: see murderctl session list.")
+	}
 }
 
 // toShare returns the folders of a request. Below its root, rights are given only on mail, but removed from calendars and
