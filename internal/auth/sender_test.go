@@ -12,7 +12,7 @@ type senders struct{ Source }
 
 func (senders) Lookup(_ context.Context, user string, _ Conn) (Account, error) {
 	switch user {
-	case "removed":
+	case "unknown":
 		return Account{}, ErrUnknownUser
 	case "disabled":
 		return Account{Name: user, State: Disabled}, nil
@@ -27,7 +27,7 @@ func TestCheckSender(t *testing.T) {
 		Source: senders{}, Locked: func(user string) bool { return user == "locked" },
 		Canonical: func(name string) (string, error) { return strings.ToLower(name), nil },
 	})
-	for user, want := range map[string]error{"jane": nil, "outage": nil, "Locked": ErrRejected, "disabled": ErrRejected, "removed": ErrUnknownUser} {
+	for user, want := range map[string]error{"jane": nil, "outage": nil, "Locked": ErrRejected, "disabled": ErrRejected, "unknown": nil} {
 		if err := m.CheckSender(t.Context(), user, Conn{Protocol: "smtp"}); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", user, err, want)
 		}

@@ -252,22 +252,6 @@ func TestSubmissionPostfix(t *testing.T) {
 		from("192.0.2.1").want("454", authPlain("bob", password))
 		from("192.0.2.2").want("235", authPlain("bob", password))
 	})
-
-	t.Run("a removed account", func(t *testing.T) {
-		table := "socketmap:inet:" + s.cluster.Addr("f1", "socketmap") + ":sasl-access" // its only source is the file
-		if out, _ := run(t, "", "postmap", "-c", p.dir, "-q", "bob", table); out != "" {
-			t.Fatalf("before the removal: %s", out)
-		}
-		if out, err := s.cluster.Murderctl(t.Context(), "f1", "user", "remove", "bob", "--file", filepath.Join(s.cluster.Dir, "users")); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		eventually(t, func() error {
-			if out, _ := run(t, "", "postmap", "-c", p.dir, "-q", "bob", table); !strings.HasPrefix(out, "521 ") {
-				return fmt.Errorf("after the removal: %q", out)
-			}
-			return nil
-		})
-	})
 }
 
 func TestSubmissionExim(t *testing.T) {

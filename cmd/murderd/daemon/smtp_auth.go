@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"murder/internal/auth"
@@ -20,17 +19,12 @@ func (d *daemon) openSMTPAuth(f frontend) (*service, error) {
 
 // senderCheck returns socketmap.Config.CheckSender.
 func (d *daemon) senderCheck(login *auth.Mechanisms) func(context.Context, string) error {
-	acceptUnknown := d.cfg.Users.Kerberos.AcceptUnknown
-	for _, issuer := range d.cfg.Users.OIDC {
-		acceptUnknown = acceptUnknown || issuer.AcceptUnknown
-	}
-
 	return func(ctx context.Context, user string) error {
 		ctx, cancel := context.WithTimeout(ctx, senderLookupLimit)
 		defer cancel()
 		err := login.CheckSender(ctx, user, auth.Conn{Protocol: smtpauth.Protocol})
-		if acceptUnknown && errors.Is(err, auth.ErrUnknownUser) {
-			return nil // the user may have logged in with a token or a ticket
+		if err != nil {
+			d.log.Info("sender refused", "user", user, "err", err)
 		}
 		return err
 	}
