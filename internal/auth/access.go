@@ -26,9 +26,9 @@ func (m *Mechanisms) Opened(c Conn, a Account, mailbox mbox.Name) {
 	}
 }
 
-// auditLogin reports a login for another user, if its protocol gives access to the user's data.
+// auditLogin reports a login for another user, if its protocol lets it read or send as that user.
 func (m *Mechanisms) auditLogin(c Conn, a Account) {
-	if a.By == "" || m.cfg.Audit == nil || !slices.Contains([]string{"imap", "pop3", "sieve", "http", "nntp"}, c.Protocol) {
+	if a.By == "" || m.cfg.Audit == nil || !slices.Contains([]string{"imap", "pop3", "sieve", "http", "nntp", "smtp"}, c.Protocol) {
 		return
 	}
 	if a.ByAdmin || len(m.cfg.Webmail) > 0 && !m.fromWebmail(c) {

@@ -69,6 +69,9 @@ func (c *ctl) listEvents(cmd *cobra.Command, q *admin.EventQuery) *cobra.Command
 			if len(list.Events) == 0 {
 				t.Foot = joinLines(c.nothingFound(cmd, "events"), t.Foot)
 			}
+			if q.Readers != "" {
+				t.Foot = joinLines(t.Foot, "Not listed: logins directly at a backend, and a proxy's logins from users.webmail_hosts (from anywhere, if that is empty).")
+			}
 			return c.show(cmd, list, t)
 		})
 	}
