@@ -64,7 +64,7 @@ type Limits struct {
 
 	BackendConns   int           // connections to one backend [10]
 	BackendWaiters int           // transactions waiting for a connection to one backend [200]
-	BackendWait    time.Duration // their patience [30s]
+	BackendWait    time.Duration // their patience [3m]; the MTA's 120 sessions can all bring list mail for one backend
 	// BackendSilence ends that wait if no connection to the backend has received anything for so long, and for twice as
 	// long as its last transaction took [2.5s]. Waiters occupy connections that the MTA needs for other backends.
 	BackendSilence time.Duration
@@ -188,7 +188,7 @@ func (l *Limits) fill() {
 	or(&l.SpoolFloor, 64<<20)
 	or(&l.BackendConns, 10)
 	or(&l.BackendWaiters, 200)
-	or(&l.BackendWait, 30*time.Second)
+	or(&l.BackendWait, 3*time.Minute)
 	or(&l.BackendSilence, 2500*time.Millisecond)
 	or(&l.BackendIdle, 33*time.Second)
 	or(&l.BackendAge, 10*time.Minute)
