@@ -24,9 +24,13 @@
          | difference(ansible_play_hosts | map('extract', hostvars, 'inventory_hostname_short') | list)
          + murder_known | selectattr('state', 'defined') | selectattr('state', 'in', ['up', 'degraded']) | map(attribute='server')
            | difference(ansible_play_hosts) }}
+    murder_strangers: >-
+      {{ ansible_play_hosts | map('extract', hostvars, 'inventory_hostname_short') | list
+         | difference(murder_lists.results[0].json.nodes | map(attribute='id') | list) }}
     murder_logins: "{{ [murder_settings.backends | default({}), murder_settings.move | default({})] | to_json }}"
     murder_obstacles: >-
       {{ (['These hosts are running, but are not in this run: ' ~ murder_left_out | join(', ') ~ '.'] if murder_left_out else [])
+         + (['These hosts are no members of the cluster: ' ~ murder_strangers | join(', ') ~ '.'] if murder_strangers else [])
          + (['The nodes must log in with PLAIN over verified TLS, and with the accounts and files of this role.']
             if murder_logins is search('"mechs"|"authname": "(?!murder"|mover")|"password_file": "(?!/etc/murder/secrets/(murder|mover)")')
             or murder_known | map(attribute='settings', default=[]) | flatten | selectattr('key', 'in', ['tls', 'trust'])

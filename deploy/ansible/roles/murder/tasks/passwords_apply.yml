@@ -47,18 +47,19 @@
       retries: 15
       delay: 2
 
-- name: Retire the old passwords
+- name: Give Cyrus the new password
   when: murder_is_backend
   block:
-    - name: Let Cyrus refuse the old passwords
-      murder.cluster.sasl_passwords: {passwords: "{{ murder_passwords }}", keep_old: false}
-
     - name: Change Cyrus's own login at other backends
       ansible.builtin.import_tasks: settings.yml
 
     - name: Reload Cyrus, unless it is stopped # noqa: command-instead-of-module
       ansible.builtin.shell: "! systemctl -q is-active cyrus-imapd || systemctl kill --kill-who=main --signal=HUP cyrus-imapd"
       changed_when: true
+
+- name: Let Cyrus refuse the old passwords
+  murder.cluster.sasl_passwords: {passwords: "{{ murder_passwords }}", keep_old: false}
+  when: murder_is_backend
 
 - name: Record the end
   ansible.builtin.copy: {content: "{{ '%012d' % (murder_change[0] | int + 1) }}", dest: "{{ murder_password_record }}", mode: "0600"}
