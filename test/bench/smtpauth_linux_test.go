@@ -40,14 +40,14 @@ func dialAuth(socket string) (*authClient, error) {
 		}
 	}
 	c.Close()
-	return nil, fmt.Errorf("no handshake at %s: %v", socket, c.lines.Err())
+	return nil, errors.Join(fmt.Errorf("no handshake at %s", socket), c.lines.Err())
 }
 
 func (c *authClient) login(id int, user, password string) error {
 	fmt.Fprintf(c, "AUTH\t%d\tPLAIN\tservice=smtp\tnologin\tlip=192.0.2.1\trip=198.51.100.%d\tsecured\tresp=%s\n",
 		id+1, id%250+1, base64.StdEncoding.EncodeToString([]byte("\x00"+user+"\x00"+password)))
 	if !c.lines.Scan() || !strings.HasPrefix(c.lines.Text(), "OK\t") {
-		return fmt.Errorf("login of %s: %q, %v", user, c.lines.Text(), c.lines.Err())
+		return errors.Join(fmt.Errorf("login of %s: %q", user, c.lines.Text()), c.lines.Err())
 	}
 	return nil
 }
