@@ -71,7 +71,7 @@ func (o *outbox) put(r fsm.AuditRecord) {
 	}
 }
 
-// expendable returns the index of the oldest record of the most frequent action, by whoever has done that most often.
+// expendable returns the index of the oldest record of the most frequent action, by its most frequent actor.
 func expendable(records []fsm.AuditRecord) (worst int) {
 	actions, actors := make(map[string]int), make(map[[2]string]int)
 	for _, r := range records {
