@@ -65,7 +65,7 @@ func TestShareAndUnshare(t *testing.T) {
 	s.wantOutput(t, "mailbox share user/jane/Plans/new group:root read --yes")
 	s.wantRefusal(t, "mailbox unshare jane boss", "boss keeps access through the entry anyone on user.jane.Plans.",
 		"boss, if in group:root, keeps access through the entry group:root on user.jane.Plans.new.")
-	open, err := imapline.Login(s.Addr("f1", "imap"), "boss", mailuser.Password)
+	open, err := imapline.Login(s.Addr("f1", "imap"), "boss", "labpass")
 	noError(t, err)
 	defer open.Close()
 	_, err = open.OK("SELECT %s", below)
