@@ -67,18 +67,17 @@ type conn struct {
 	queue     []*exchange
 	pumping   bool
 	selected  bool
-	resumable bool      // it has ended, and its session can do without it
-	snap      snapshot  // of the selected mailbox
-	err       error     // why the connection is of no use any more
-	fault     error     // why the driver has hung up, which the pump is to find out
-	armed     time.Time // when the backend was last allowed time
-	due       time.Time // when it will have been silent for too long; zero: it may be
-	deadline  time.Time // of reading, which may be earlier (see quiet)
-	seen      int64     // octets that had come when the pump last waited
-	acked     int64     // octets that need no acknowledgement of their own (see imapclient.QuickAck)
-	parked    ticket    // of the pump, which is no goroutine meanwhile; 0 if it is not
-	heard     time.Time // when the last answer came
-	pipeline  pipeline
+	resumable bool               // it has ended, and its session can do without it
+	snap      snapshot           // of the selected mailbox
+	err       error              // why the connection is of no use any more
+	fault     error              // why the driver has hung up, which the pump is to find out
+	armed     time.Time          // when the backend was last allowed time
+	due       time.Time          // when it will have been silent for too long; zero: it may be
+	deadline  time.Time          // of reading, which may be earlier (see quiet)
+	seen      int64              // octets that had come when the pump last waited
+	acked     int64              // octets that need no acknowledgement of their own (see imapclient.QuickAck)
+	parked    ticket             // of the pump, which is no goroutine meanwhile; 0 if it is not
+	heard     time.Time          // when the last answer came
 	succeeded prometheus.Counter // of relayed commands; nil before the first
 	watched   func()             // ends the watch for a hang; nil if there is none
 }
@@ -225,7 +224,6 @@ func (c *conn) enqueue(x *exchange) error {
 	c.queue = append(c.queue, x)
 	if len(c.queue) == 1 {
 		c.arm()
-		c.pipeline = pipeline{began: c.armed, bytesAt: c.seen}
 	}
 	if !x.rests {
 		c.watch()
@@ -349,17 +347,17 @@ func (c *conn) lastBusy() time.Time {
 // maxPipelined bounds the commands that a backend has not answered yet.
 const maxPipelined = 100
 
-// room waits until one more command may be sent.
+// room waits until one more command may be sent. A full pipeline drains by half, or each further command would be a packet.
 func (c *conn) room() {
 	c.mu.Lock()
-	var first *exchange
+	var middle *exchange
 	if n := len(c.queue); n >= maxPipelined {
-		first = c.queue[n-maxPipelined]
+		middle = c.queue[n-maxPipelined/2-1]
 	}
 	c.mu.Unlock()
-	if first != nil {
+	if middle != nil {
 		c.push()
-		<-first.done
+		<-middle.done
 	}
 }
 

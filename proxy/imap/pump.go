@@ -145,7 +145,6 @@ func (c *conn) waiting() {
 		c.s.out.flush()
 	} else {
 		c.s.flush()
-		c.pace()
 	}
 	c.anew()
 }
@@ -287,7 +286,6 @@ func (c *conn) taggedLine(head []byte, x *exchange, selected bool) bool {
 	}
 	c.arm()
 	c.heard = c.armed
-	c.pipeline.answered++
 	c.nc.Heard()
 	if x.finish != nil {
 		x.finish(st)
