@@ -26,6 +26,7 @@ type listing struct {
 	rights    bool
 	status    string // items with parentheses, "" for none
 	metadata  string // entries with parentheses, "" for none
+	forward   string // the only pattern with its reference, if backends may be sent it (see liststatus.go)
 }
 
 // listed is one line of an answer.
@@ -140,6 +141,9 @@ func (s *session) parseList(c *command) (*listing, error) {
 		if len(ref)+len(p) <= mbox.MaxNameLen {
 			l.patterns = append(l.patterns, mbox.CompilePattern(ref, p, s.view.Separator()))
 		}
+	}
+	if len(patterns) == 1 && forwardable(ref+patterns[0]) {
+		l.forward = ref + patterns[0]
 	}
 	return l, nil
 }

@@ -29,6 +29,10 @@ type lister struct {
 	refusal error
 	// usesFailed lists the sources whose special uses come from the cache, if the client has not asked for them.
 	usesFailed []useSource
+
+	reports map[mbox.Server]*report // see liststatus.go
+	counts  map[mbox.Server]int     // mailboxes listed before a report
+	sizes   map[mbox.Server]int     // all mailboxes
 }
 
 func (o *lister) add(item listed) bool {
@@ -76,6 +80,7 @@ func (o *lister) arrive(item *listed) {
 
 // send completes and sends what has been gathered.
 func (o *lister) send() {
+	o.requestReports()
 	for i := 0; i < len(o.wait) && o.refusal == nil; i++ {
 		if err := o.addUses(&o.wait[i]); err != nil {
 			o.refuseIfNeeded(o.wait[i].entry, err)
@@ -91,6 +96,7 @@ func (o *lister) send() {
 	for i := range o.wait {
 		item := &o.wait[i]
 		leaving := item.entry.Transfer || o.l.metadata != "" && locate.Held(o.s.cfg.Directory.View(), item.entry.Name)
+		leaving = leaving || o.reports[item.entry.Location.Server()] != nil && o.s.displaced(item.entry) // while LIST ran there
 		if leaving && item.entry.State != mbox.Absent && (o.l.rights || o.l.status+o.l.metadata != "") {
 			o.arrive(item)
 		}
@@ -101,8 +107,14 @@ func (o *lister) send() {
 		if o.l.onlyUse && item.use == "" {
 			continue
 		}
-		for _, want := range []struct{ verb, args, word string }{{"STATUS", status, "STATUS"}, {"STATUS", id, "STATUS"}, {"GETMETADATA", o.l.metadata, "METADATA"}} {
+		var known [3][]byte
+		known[0], known[1] = o.reportedStatus(*item)
+		for n, want := range []struct{ verb, args, word string }{{"STATUS", status, "STATUS"}, {"STATUS", id, "STATUS"}, {"GETMETADATA", o.l.metadata, "METADATA"}} {
 			if want.args == "" {
+				continue
+			}
+			if known[n] != nil {
+				asked[i] = append(asked[i], &question{lines: known[n]})
 				continue
 			}
 			q, err := o.s.question(item.entry, want.verb, item.ext, want.args, want.word)
@@ -123,6 +135,9 @@ func (o *lister) send() {
 			o.s.writeRaw([]byte("* MYRIGHTS " + o.s.nameString(string(item.ext)) + " " + imapwire.Astring(o.s.effective(item.entry).String()) + "\r\n"))
 		}
 		for _, q := range asked[i] {
+			if q.x == nil {
+				continue
+			}
 			if o.s.answered(q); q.x.err != nil {
 				o.failed(q.at, q.x.err)
 			}
@@ -193,7 +208,7 @@ type question struct {
 	at    mbox.Entry // where it has been asked
 	text  []byte     // without its tag
 	word  string     // that begins the lines of the answer
-	x     *exchange
+	x     *exchange  // nil if lines come from a report
 	lines []byte
 }
 

@@ -37,7 +37,10 @@ func (o *lister) addUses(item *listed) error {
 		return nil
 	}
 
-	switch {
+	switch r := o.reportOn(item.entry); {
+	case r.status[item.ext] != nil && (o.l.use || s.cfg.SpecialUse):
+		item.use = r.uses[item.ext]
+		return nil
 	case o.l.use:
 		return s.lookUpUses(item)
 	case !s.cfg.SpecialUse:
@@ -107,25 +110,39 @@ type useAt struct {
 // forget drops everything, after the user has changed something.
 func (u *specialUse) forget() { u.servers = nil }
 
-// of returns the flags at the backend of a mailbox. It is asked once a minute, or when the mailbox has changed since.
+// current reports whether the cache can answer for a mailbox. Its backend is asked once a minute, or when the mailbox has changed.
+func (u *specialUse) current(e mbox.Entry) bool {
+	have, ok := u.servers[e.Location.Server()]
+	return ok && time.Since(have.at) < time.Minute && e.Index <= have.index
+}
+
+// store caches all flags of a backend, which were requested when the map was at index.
+func (u *specialUse) store(server mbox.Server, index uint64, flags map[mbox.Extern]string) {
+	if u.servers == nil {
+		u.servers = make(map[mbox.Server]useAt)
+	}
+	u.servers[server] = useAt{at: time.Now(), index: index, flags: flags}
+}
+
+// noteUses adds the special uses in a LIST response to flags. It returns false for any other line.
+func noteUses(flags map[mbox.Extern]string, line []byte) bool {
+	attrs, name, ok := imapclient.ParseList(line, "LIST")
+	uses := slices.DeleteFunc(attrs, func(a string) bool { return slices.Contains(ordinaryAttributes, strings.ToLower(a)) })
+	if ok && len(uses) > 0 && len(flags) < 10_000 {
+		flags[name] = strings.Join(uses, " ")
+	}
+	return ok
+}
+
+// of returns the flags at the backend of a mailbox.
 func (u *specialUse) of(s *session, e mbox.Entry) (map[mbox.Extern]string, error) {
 	server := e.Location.Server()
-	if have, ok := u.servers[server]; ok && time.Since(have.at) < time.Minute && e.Index <= have.index {
-		return have.flags, nil
+	if u.current(e) {
+		return u.servers[server].flags, nil
 	}
 	index := s.cfg.Directory.View().Index()
 	flags := make(map[mbox.Extern]string)
-	x := &exchange{stall: s.cfg.Limits.BackendReply, take: func(line []byte) bool {
-		attrs, name, ok := imapclient.ParseList(line, "LIST")
-		if !ok {
-			return false
-		}
-		uses := slices.DeleteFunc(attrs, func(a string) bool { return slices.Contains(ordinaryAttributes, strings.ToLower(a)) })
-		if len(uses) > 0 && len(flags) < 10_000 {
-			flags[name] = strings.Join(uses, " ")
-		}
-		return true
-	}}
+	x := &exchange{stall: s.cfg.Limits.BackendReply, take: func(line []byte) bool { return noteUses(flags, line) }}
 	err := s.ask(server, true, x, func(tag string) []byte { return []byte(tag + ` LIST (SPECIAL-USE) "" "*"` + "\r\n") })
 	if err == nil {
 		if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
@@ -135,9 +152,6 @@ func (u *specialUse) of(s *session, e mbox.Entry) (map[mbox.Extern]string, error
 	if err != nil {
 		return nil, err
 	}
-	if u.servers == nil {
-		u.servers = make(map[mbox.Server]useAt)
-	}
-	u.servers[server] = useAt{at: time.Now(), index: index, flags: flags}
+	u.store(server, index, flags)
 	return flags, nil
 }

@@ -231,6 +231,36 @@ func TestListing(t *testing.T) {
 			t.Errorf("\n%s\none by one:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 	})
+	t.Run("LIST STATUS with one command per backend", func(t *testing.T) {
+		names := []string{"st/a b", "st/a(1)+", "st/&AOQ-", "st/deep/er", "st/unreadable"}
+		for _, name := range names {
+			a.ok(`CREATE "%s"`, name)
+			a.ok(`SUBSCRIBE "%s"`, name)
+		}
+		a.ok("SETACL st/unreadable alice -r")
+		a.append("st/deep/er", message("one"))
+		a.ok("SELECT st/deep/er")
+
+		// A doubled wildcard means the same, but is not sent to the backends.
+		for _, form := range []string{`LIST "" "*%s"`, `LIST (SUBSCRIBED) "" "*%s"`, `LIST "st/" "%%%s"`, `LIST "" "Other Users/*%s"`} {
+			again := map[bool]string{false: "*", true: "%"}[strings.Contains(form, "%%")]
+			for _, items := range []string{"MESSAGES RECENT UNSEEN UIDNEXT SIZE", "MAILBOXID UIDVALIDITY"} {
+				options := " RETURN (SPECIAL-USE MYRIGHTS STATUS (" + items + "))"
+				got, want := a.ok(form+options, ""), a.ok(form+options, again)
+				if has(t, got, "* STATUS ..."); !slices.Equal(got, want) {
+					t.Errorf("%s:\n%s\none by one:\n%s", form, strings.Join(got, "\n"), strings.Join(want, "\n"))
+				}
+				hasNot(t, got, "* STATUS st/unreadable ...")
+			}
+		}
+
+		a.ok("UNSELECT")
+		a.ok("SETACL st/unreadable alice +r")
+		for _, name := range names {
+			a.ok(`UNSUBSCRIBE "%s"`, name)
+			a.ok(`DELETE "%s"`, name)
+		}
+	})
 	t.Run("73 special use", func(t *testing.T) {
 		a.ok(`CREATE Gesendet (USE (\Sent))`)
 		has(t, a.ok(`LIST (SPECIAL-USE) "" "*"`), `* LIST (...\Sent) "/" Gesendet`)
