@@ -139,15 +139,15 @@ func enabledAll(names []string, got imapclient.Caps) error {
 // open gives the session a connection to server: signed on as the user, with everything enabled
 // there that the user has enabled, and with the user's origin in the server's log.
 func (s *session) open(server mbox.Server) (*conn, error) {
-	so, err := s.signOn(server)
+	so, err := s.signOn(server, s.early)
 	if err != nil {
 		return nil, err
 	}
 	return s.take(so)
 }
 
-// signOn opens a connection to server as the user, and says there who the client is.
-func (s *session) signOn(server mbox.Server) (*backendConn, error) {
+// signOn opens a connection to server as the user, and says there who the client is. It uses the early login, if it is given one.
+func (s *session) signOn(server mbox.Server, early *earlyLogin) (*backendConn, error) {
 	// Cyrus: with autocreate_quota, a login creates the inbox if there is none (imapd.c, authentication_success). That would
 	// clear the mark, and new mail would be stored on what may be the wrong disk.
 	if inbox := locate.In(s.cfg.Directory.View(), s.view.Inbox()); inbox.Status == locate.Missing && inbox.Server() == server {
@@ -159,6 +159,11 @@ func (s *session) signOn(server mbox.Server) (*backendConn, error) {
 	}
 	if s.waitsFor(server) {
 		return s.awaitHome(server, hello)
+	}
+	if early.at(server) {
+		if so, err := s.claimEarly(hello); so != nil || err != nil {
+			return so, err
+		}
 	}
 	return s.connectWatched(server, hello)
 }

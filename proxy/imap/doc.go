@@ -26,7 +26,8 @@
 // keeps its goroutines, as does one that is not logged in, or has sent half a line.
 //
 // The connection to the user's home backend outlives a session that ends in good order for some seconds, and serves
-// the next one that has enabled the same extensions (see warm.go).
+// the next one that has enabled the same extensions (see warm.go). Without one, the login there starts in the background once
+// the password is verified (see earlylogin.go).
 //
 // # What is promised
 //

@@ -169,7 +169,7 @@ func (s *session) aside(server mbox.Server) (*backendConn, error) {
 
 // asideWith is aside with other extensions than the session's.
 func (s *session) asideWith(server mbox.Server, enabled extensions) (*backendConn, error) {
-	so, err := s.signOn(server)
+	so, err := s.signOn(server, nil)
 	if err != nil {
 		return nil, err
 	}

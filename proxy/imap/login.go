@@ -184,6 +184,7 @@ func (s *session) loggedIn(c *command, account auth.Account, kept *keeper) error
 		s.autocreate(account)
 	}
 	s.reply(c, okCode("CAPABILITY "+s.capabilities(), "Logged in"))
+	s.loginEarly()
 	s.srv.metrics.logins.WithLabelValues("ok").Inc()
 	s.record("login", append([]any{"tls", s.secure(), "admin", s.admin}, account.Facts()...)...) // which the client does not wait for
 	return nil
@@ -194,6 +195,7 @@ func (s *session) leave() {
 	if s.user == "" {
 		return
 	}
+	s.dropEarly()
 	s.record("logout", "dur", (time.Since(s.since) - s.before).Round(time.Millisecond), "in", s.in.Total-s.inAt, "out", s.out.total.Load()-s.outAt)
 	if !s.admin {
 		s.srv.users.Release(string(s.user))

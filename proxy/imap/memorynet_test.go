@@ -8,6 +8,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -121,6 +122,20 @@ func (c *memoryConn) SetDeadline(t time.Time) error {
 }
 func (c *memoryConn) SetReadDeadline(t time.Time) error  { c.in.setReadDeadline(t); return nil }
 func (c *memoryConn) SetWriteDeadline(t time.Time) error { c.out.setWriteDeadline(t); return nil }
+
+// Poll, Shutdown and PeerState implement socket.Virtual. There is no half-close.
+func (c *memoryConn) Poll(p []byte) (int, error) {
+	c.in.mu.Lock()
+	empty := len(c.in.buf) == 0 && c.in.err == nil
+	c.in.mu.Unlock()
+	if empty {
+		return 0, syscall.EAGAIN
+	}
+	return c.Read(p)
+}
+
+func (c *memoryConn) Shutdown(bool)                   { c.Close() }
+func (c *memoryConn) PeerState() (ended, unread bool) { return true, false }
 
 // memoryLot is a lot for connections in memory.
 type memoryLot struct{ last atomic.Uint64 }

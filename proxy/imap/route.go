@@ -218,9 +218,9 @@ func (s *session) to(server mbox.Server) (*conn, error) { return s.toFor(server,
 // been kept since the user's last session is alive.
 func (s *session) toFor(server mbox.Server, again bool) (*conn, error) {
 	c := s.at(server)
-	if c == nil {
+	if c == nil && !s.early.at(server) { // which a warm connection would waste
 		c = s.inherit(server)
-	} else if c != s.sel.at && s.replaceable(c) {
+	} else if c != nil && c != s.sel.at && s.replaceable(c) {
 		c = s.swap(c)
 	}
 	if c != nil {

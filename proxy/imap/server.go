@@ -58,6 +58,7 @@ type Server struct {
 	work        sync.WaitGroup // sessions, parked or not, and the server's own goroutines
 	lot         lot            // nil: nobody is parked
 	hot         time.Duration  // hotFor, or 0 without a lot
+	lazyLogin   bool           // for tests: no early login (see earlylogin.go)
 
 	listeners listen.Listeners
 

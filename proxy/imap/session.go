@@ -89,6 +89,7 @@ type session struct {
 	deferred    bool                           // the selected mailbox's connection has not been sent the last ENABLE
 	inherited   bool                           // it has been counted as a session that reused a connection
 	heir        *heir                          // nil: none of them outlives the session
+	early       *earlyLogin                    // nil if there is none
 	gap         *gap                           // nil until the session has detached
 	special     specialUse
 	plus        magicPlus

@@ -70,6 +70,7 @@ type rigOptions struct {
 	stubs    func(*stub)   // before they start
 	hot      time.Duration // see hotFor
 	lot      lot           // instead of the usual one
+	early    bool          // see earlylogin.go; without it, a fault that is ordered after LOGIN meets the backend login
 }
 
 // hot is how long the rigs' goroutines wait before they park. MURDER_TEST_HOT=1ms makes them do so all the time.
@@ -171,6 +172,7 @@ func (o rigOptions) make(t testing.TB) *rig {
 	if r.srv.lot != nil {
 		r.srv.hot = cmp.Or(o.hot, hot)
 	}
+	r.srv.lazyLogin = !o.early
 	ln := listenOn(t, o.net, "")
 	r.addr = ln.Addr().String()
 	served := make(chan error, 1)

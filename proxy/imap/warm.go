@@ -161,6 +161,13 @@ func (w *warmPool) has(c claim) bool {
 	return w.alike(c) > 0
 }
 
+// wants reports whether a spare connection is of use: none is kept for the user, and the server is not crowded (see shed).
+func (w *warmPool) wants(inbox mbox.Name, server mbox.Server) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.places[inbox]) == 0 && !time.Now().Before(w.crowded[server])
+}
+
 // take returns a connection for a session with a claim, nil if there is none. It prefers one with all the session's extensions.
 // A connection of the user with another server or other groups will never fit, and is closed.
 // A connection that is just being tidied is waited for, which takes tidyWithin at most.
