@@ -68,7 +68,7 @@ EXIM = bin/exim/usr/share/doc/exim4-daemon-heavy
 FENCE_AGENTS = bin/fence-agents/usr/sbin/fence_dummy
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-pairs test-ad test-migration test-install test-image test-platforms test-alerts test-chaos test-noloss bench bench-map fuzz lint lint-ansible vulncheck docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-pairs test-ad test-migration test-install test-image test-platforms test-alerts test-chaos test-noloss bench bench-paths bench-map fuzz lint lint-ansible vulncheck docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -246,6 +246,9 @@ test-noloss: ## mail under kills of everything, until each message is where it b
 
 bench: ## benchmarks, each answering a question; beside Cyrus where it is installed
 	go test -run '^$$' -bench . -benchtime 2s ./fsm/... ./cluster/ ./mupdate/... ./lmtp/... ./proxy/... ./test/bench/... ./test/conformance/
+
+bench-paths: ## a table of everything that users wait for, as root; ROWS=small/LIST selects rows, and SEED other inputs
+	go test -run '^$$' -bench '^BenchmarkPaths$$/$(ROWS)' -timeout 0 ./test/bench $(if $(SEED),-paths.seed $(SEED))
 
 bench-map: ## what a map of MAILBOXES (5000000) needs: memory for each, seconds to load it, to keep it, to read it back
 	go test -run '^$$' -bench '^BenchmarkMap$$' -benchtime 1x -timeout 60m ./fsm/ -mailboxes $(MAILBOXES)

@@ -13,6 +13,7 @@ import (
 
 	"murder/internal/tlsconf"
 	"murder/test/kit/harness"
+	"murder/test/kit/hosts"
 )
 
 // The proxies that a site could use instead, where they are installed or unpacked: $MURDER_BENCH_PEERS is a
@@ -102,6 +103,9 @@ func runPeers(peers []peer, at, greeting string, host func(int) string) (targets
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Stdout, cmd.Stderr = out, out
 		cmd.SysProcAttr = harness.ChildAttr()
+		if hosts.IsIsolated() { // like the nodes of BenchmarkPaths
+			cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true
+		}
 		err = cmd.Start()
 		out.Close()
 		if err != nil {
@@ -155,25 +159,33 @@ listen imap
 	return []string{"-db", "-f", conf}, errors.Join(os.WriteFile(pem, both, 0o600), os.WriteFile(conf, []byte(text), 0o644))
 }
 
-func startNginx(dir, addr, tlsAddr, at string) ([]string, error) {
-	cert, key, err := certificate(dir)
+// serveNginxAuth returns the address of an auth_http server that sends every user to a backend, which checks the password.
+func serveNginxAuth(backend string) (string, error) {
+	host, port, err := net.SplitHostPort(backend)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	host, port, err := net.SplitHostPort(at)
-	if err != nil {
-		return nil, err
-	}
-	// Whoever asks is let through to the backend, which checks the password.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	go http.Serve(ln, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Auth-Status", "OK")
 		w.Header().Set("Auth-Server", host)
 		w.Header().Set("Auth-Port", port)
 	}))
+	return ln.Addr().String(), nil
+}
+
+func startNginx(dir, addr, tlsAddr, at string) ([]string, error) {
+	cert, key, err := certificate(dir)
+	if err != nil {
+		return nil, err
+	}
+	auth, err := serveNginxAuth(at)
+	if err != nil {
+		return nil, err
+	}
 	conf := filepath.Join(dir, "conf")
 	text := fmt.Sprintf(`load_module /usr/lib/nginx/modules/ngx_mail_module.so;
 daemon off;
@@ -191,7 +203,7 @@ mail {
   server { listen %[3]s; protocol imap; }
   server { listen %[4]s ssl; protocol imap; ssl_certificate %[5]s; ssl_certificate_key %[6]s; }
 }
-`, dir, ln.Addr(), addr, tlsAddr, cert, key)
+`, dir, auth, addr, tlsAddr, cert, key)
 	return []string{"-e", dir + "/log", "-p", dir, "-c", conf}, os.WriteFile(conf, []byte(text), 0o644)
 }
 
