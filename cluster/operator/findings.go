@@ -81,14 +81,18 @@ func ofNodes(nodes []admin.NodeStatus, outages []admin.Finding) (list []admin.Fi
 				at, seen[key] = len(list), len(list)
 				list, reporters = append(list, own), append(reporters, nil)
 			}
-			if !slices.Contains(reporters[at], m.ID) {
+			// The leader's name would read as the host of the disk.
+			aboutBackend := own.Kind == "capacity" && m.Role == "coordinator"
+			if !aboutBackend && !slices.Contains(reporters[at], m.ID) {
 				reporters[at] = append(reporters[at], m.ID)
 			}
 		}
 	}
 	for i := range list {
-		list[i].Detail = "on " + admin.Few(reporters[i]) + ": " + list[i].Detail
-		nameReporters(&list[i], reporters[i])
+		if len(reporters[i]) > 0 {
+			list[i].Detail = "on " + admin.Few(reporters[i]) + ": " + list[i].Detail
+			nameReporters(&list[i], reporters[i])
+		}
 	}
 	return list
 }

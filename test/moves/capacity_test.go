@@ -47,7 +47,7 @@ func TestWarningsComeBeforeTheLimits(t *testing.T) {
 	for i := range 185 {
 		noError(t, os.WriteFile(filepath.Join(meta, fmt.Sprint(i)), nil, 0o600))
 	}
-	await("doctor", spool+"): 91 % used", "not known yet", "murderctl backend rebalance", "93 % of the inodes", "its partitions hold 8.4 MB")
+	await("doctor", s.be1.Server+": partition-default", spool+"): 91 % used", "not known yet", "murderctl backend rebalance", "93 % of the inodes", "its partitions hold 8.4 MB")
 	await("doctor -o nagios", "MURDER WARNING", "capacity "+s.be1.Server)
 	await("mailbox create second", be3.Server)
 	await("backend rebalance -o json", s.be1.Server+" receives no users")

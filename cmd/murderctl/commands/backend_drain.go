@@ -188,6 +188,8 @@ func summarizeBalance(p drain.Preview, q *drain.Query) string {
 	}
 	switch {
 	case q.Goal == drain.Drain:
+	case len(p.Backends) == 1:
+		lines = append(lines, "Only one backend can take users. To add another, run murderctl backend join on its host.")
 	case !p.Balanced:
 		lines = append(lines, "Some backends stay more than 5% from the mean use: no further user or group both helps and may be moved.")
 	case len(p.Moves) == 0:

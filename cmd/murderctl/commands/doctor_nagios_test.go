@@ -140,3 +140,9 @@ func TestNagiosFailures(t *testing.T) {
 		t.Errorf("--help exits with %d", code)
 	}
 }
+
+func TestNagiosNamesAFillingDiskToAllCallers(t *testing.T) {
+	site := &monitoredSite{found: []admin.Finding{{Level: admin.LevelProblem, Kind: "capacity", Subject: "be1", Detail: "secret"}}}
+	_, public := site.serve(t)
+	wantPlugin(t, public, "doctor -o nagios", 1, "capacity be1: is running out of disk space, inodes or processes |")
+}

@@ -24,7 +24,7 @@ func newSessionList(c *ctl) *cobra.Command {
 		Use: "list", Short: "List the client sessions of all frontends", Args: cobra.NoArgs,
 		Long: "A coordinator queries all nodes; a frontend lists only its own sessions, unless you add --all-nodes.\n" +
 			"Each node lists at most 10,000, and the command warns if one reaches that limit. BY is the\n" +
-			"administrator or proxy who logged in for the user.",
+			"administrator or proxy who logged in for the user. SMTP sessions are the MTA's, and are not listed.",
 		Example: "  murderctl session list --user jane",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {

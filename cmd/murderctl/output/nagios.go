@@ -78,6 +78,8 @@ func headline(f admin.Finding) string {
 		return subject + ": mail is unavailable for " + admin.Count(f.Users, "user")
 	case f.Outage:
 		return subject + ": is unavailable"
+	case f.Kind == "capacity":
+		return subject + ": is running out of disk space, inodes or processes"
 	}
 	return subject + ": needs attention"
 }

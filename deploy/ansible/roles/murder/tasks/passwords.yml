@@ -62,7 +62,7 @@
     murder_passwords: {murder: "{{ murder_change[1] }}", mover: "{{ murder_change[2] }}"}
     murder_excluded: "{{ murder_node_hosts | difference(ansible_play_hosts) | sort }}"
     murder_action:
-      subject: the backends' password pair
+      subject: each password for the backends
       event: changed
       details: "{{ ['accounts murder and mover'] + murder_excluded | map('regex_replace', '^', 'not on ') | list }}"
     murder_file: /etc/imapd.conf
