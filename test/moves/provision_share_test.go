@@ -70,9 +70,8 @@ func TestShareAndUnshare(t *testing.T) {
 	defer open.Close()
 	_, err = open.OK("SELECT %s", below)
 	noError(t, err)
-	for range 2 {
-		s.wantOutput(t, "mailbox unshare jane boss --yes", "user.jane boss none 4")
-	}
+	s.wantOutput(t, "mailbox unshare jane boss --yes", "user.jane boss none 4", "Disconnected boss, who had a folder open.")
+	s.wantOutput(t, "mailbox unshare jane boss --yes", "user.jane boss none 4")
 	if _, err := open.OK("FETCH 1 BODY.PEEK[]"); err == nil {
 		t.Error(safety.Violation + "an open session still reads the folder")
 	}

@@ -45,7 +45,7 @@ type Config struct {
 	RemoveOldFiles func(ctx context.Context, uniqueID string) (remains []string, err error)
 	Backups        Backups
 	// KickAll is sessions.Service.KickAll.
-	KickAll func(ctx context.Context, user string, match func(admin.Session) bool, reason string) (complete bool)
+	KickAll func(ctx context.Context, user string, match func(admin.Session) bool, reason string) (users []string, complete bool)
 }
 
 // Service changes mailboxes on their backends. Call Register before the node starts.

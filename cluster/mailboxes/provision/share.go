@@ -41,6 +41,10 @@ type ShareReport struct {
 	Notes       []string       `json:"notes,omitempty"`
 	Fingerprint string         `json:"fingerprint"`
 	Applied     bool           `json:"applied"`
+	// Disconnected are the users who had a folder open on which they have lost rights.
+	Disconnected []string `json:"disconnected,omitempty"`
+	// Unchecked is set if a frontend may still have such a session.
+	Unchecked bool `json:"unchecked,omitempty"`
 }
 
 // SharedFolder has the rights of an entry before and after the change.
@@ -148,9 +152,13 @@ func (s *Service) closeFolders(ctx context.Context, d directory, r *ShareReport)
 			return err == nil && reduced[name]
 		})
 	}
-	if len(reduced) > 0 && !s.cfg.KickAll(ctx, user, affected, "the rights on the selected mailbox have changed") {
-		r.Notes = append(r.Notes, "Not all sessions could be checked, and one that has a folder open keeps its rights: see murderctl session list.")
+	if len(reduced) == 0 {
+		return
 	}
+
+	var complete bool
+	r.Disconnected, complete = s.cfg.KickAll(ctx, user, affected, "the rights on the selected mailbox have changed")
+	r.Unchecked = !complete
 }
 
 // toShare returns the folders of a request. Below its root, rights are given only on mail, but removed from calendars and

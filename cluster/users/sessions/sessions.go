@@ -169,9 +169,9 @@ func (s *Service) Kick(ctx context.Context, id, reason, by string) (admin.KickAn
 	return admin.KickAnswer{}, e
 }
 
-// KickAll disconnects the matching sessions of one user, or of all if user is empty. It reports whether it has seen and
-// reached all of them.
-func (s *Service) KickAll(ctx context.Context, user string, match func(admin.Session) bool, reason string) (complete bool) {
+// KickAll disconnects the matching sessions of one user, or of all if user is empty. It returns their users, and whether
+// it has seen and reached all sessions.
+func (s *Service) KickAll(ctx context.Context, user string, match func(admin.Session) bool, reason string) (users []string, complete bool) {
 	list, _ := s.List(ctx, user) // its failures are in Missing
 	complete = len(list.Missing)+len(list.Truncated) == 0 && list.Only == ""
 	for _, session := range list.Sessions {
@@ -180,9 +180,14 @@ func (s *Service) KickAll(ctx context.Context, user string, match func(admin.Ses
 		}
 		for _, r := range callKick.AskAll(ctx, s.host, kickRequest{session.ID, reason, admin.CallerOf(ctx).Operator("")}) {
 			complete = complete && r.Err == nil
+			if r.Out {
+				users = append(users, session.User)
+			}
 		}
 	}
-	return complete
+
+	slices.Sort(users)
+	return slices.Compact(users), complete
 }
 
 // Routes is the service's part of the admin API.

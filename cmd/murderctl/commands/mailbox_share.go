@@ -63,9 +63,20 @@ func (c *ctl) shareCommand(endpoint admin.Endpoint[provision.ShareRequest, provi
 		if r, err = post(c, cmd, endpoint, req); err != nil {
 			return err
 		}
-		t := output.Table{Head: []string{"MAILBOX", "WHO", "RIGHTS", "FOLDERS"}}
+		t := output.Table{Head: []string{"MAILBOX", "WHO", "RIGHTS", "FOLDERS"}, Foot: closedSessions(r)}
 		t.Row(r.Name, r.Who, level, len(r.Folders))
 		return c.show(cmd, r, t)
 	}
 	return cmd
+}
+
+func closedSessions(r provision.ShareReport) string {
+	var lines []string
+	if len(r.Disconnected) > 0 {
+		lines = append(lines, "Disconnected "+admin.Few(r.Disconnected)+", who had a folder open.")
+	}
+	if r.Unchecked {
+		lines = append(lines, "Not all sessions could be checked, and one that has a folder open keeps its rights: see murderctl session list.")
+	}
+	return strings.Join(lines, "\n")
 }
