@@ -176,7 +176,7 @@ func (r *Resolver) lookUp(ctx context.Context, a Address, poster mbox.UserID, fr
 	}
 	var route Route
 	confirmed := false
-	err := r.locator.Read(ctx, cmp.Or(t.Name, mbox.Name(a.Path)), func(v mbox.View) bool {
+	err := r.locator.Read(ctx, func(v mbox.View) bool {
 		route = r.look(v, a, t, ok, poster)
 		route.Fresh, confirmed = confirmed, true // a second call follows the barrier
 		return !fresh && route.sure() || route.Held

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -84,7 +83,7 @@ func TestBarriersAreShared(t *testing.T) {
 	})
 }
 
-// One name asks four times a second at most, whoever asks, and is never answered from memory.
+// A repeated lookup has its own barrier, and does not wait for it.
 func TestBarriersOfOneName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := newDirectory()
@@ -103,18 +102,8 @@ func TestBarriersOfOneName(t *testing.T) {
 				t.Errorf("%d: got %v", i, route.Status)
 			}
 		}
-		if d := time.Since(began); d != 4*locate.NameInterval {
-			t.Errorf("five questions took %v", d)
-		}
-		dir.set(absentEntry("user.nobody"))
-		before := dir.asked()
-		var wait sync.WaitGroup
-		for range 20 {
-			wait.Go(func() { r.Resolve(context.Background(), a, "") })
-		}
-		wait.Wait()
-		if n := dir.asked() - before; n != 1 {
-			t.Errorf("%d barriers for 20 questions at once", n)
+		if d, n := time.Since(began), dir.asked(); d != 0 || n != 5 {
+			t.Errorf("five lookups took %v and %d barriers", d, n)
 		}
 		synctest.Wait()
 	})

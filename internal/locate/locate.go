@@ -101,7 +101,7 @@ type Directory interface {
 type Locator struct {
 	Directory Directory     // required
 	Timeout   time.Duration // for a barrier; 0 leaves it to the context
-	Limiter   *Limiter      // if set, barriers are batched and rate limited
+	Limiter   *Limiter      // if set, barriers are batched
 
 	// Changed returns a channel that is closed at the next change of the map. If it is set, a lookup waits up to
 	// MoveWait for a mailbox that is being moved.
@@ -127,7 +127,7 @@ func (l Locator) find(ctx context.Context, name mbox.Name, confirm bool) Result 
 }
 
 func (l Locator) lookUp(ctx context.Context, name mbox.Name, confirm bool) (r Result) {
-	err := l.Read(ctx, name, func(v mbox.View) bool {
+	err := l.Read(ctx, func(v mbox.View) bool {
 		r = In(v, name)
 		return r.Status == Found && !confirm || r.Held
 	})
@@ -142,13 +142,12 @@ func (l Locator) lookUp(ctx context.Context, name mbox.Name, confirm bool) (r Re
 }
 
 // Read is Find for a lookup that involves several names, such as an address with a catch-all. It calls look with the
-// local map and, unless look accepts what it found there, again after a barrier. key identifies the lookup to the
-// Limiter. An error wraps mbox.ErrUnavailable.
-func (l Locator) Read(ctx context.Context, key mbox.Name, look func(mbox.View) (accept bool)) error {
+// local map and, unless look accepts what it found there, again after a barrier. An error wraps mbox.ErrUnavailable.
+func (l Locator) Read(ctx context.Context, look func(mbox.View) (accept bool)) error {
 	if look(l.Directory.View()) {
 		return nil
 	}
-	if err := l.barrier(ctx, key); errors.Is(err, mbox.ErrUnavailable) {
+	if err := l.barrier(ctx); errors.Is(err, mbox.ErrUnavailable) {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", mbox.ErrUnavailable, err)
@@ -157,14 +156,14 @@ func (l Locator) Read(ctx context.Context, key mbox.Name, look func(mbox.View) (
 	return nil
 }
 
-func (l Locator) barrier(ctx context.Context, key mbox.Name) error {
+func (l Locator) barrier(ctx context.Context) error {
 	if l.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, l.Timeout)
 		defer cancel()
 	}
 	if l.Limiter != nil {
-		return l.Limiter.wait(ctx, key)
+		return l.Limiter.wait(ctx)
 	}
 	_, err := l.Directory.Barrier(ctx)
 	return err

@@ -3,7 +3,6 @@ package locate
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -138,15 +137,5 @@ func TestBarrierEndsWithTimeoutOrContext(t *testing.T) {
 				t.Errorf("got %+v", r)
 			}
 		})
-	}
-}
-
-func TestLimiterMemoryIsBounded(t *testing.T) {
-	l := NewLimiter(&directory{}, time.Second, func(time.Duration, error) {})
-	for i := range 3 * maxNames {
-		<-l.request(mbox.Name(fmt.Sprint(i))).done
-	}
-	if len(l.names) > maxNames {
-		t.Errorf("%d names tracked", len(l.names))
 	}
 }
