@@ -14,6 +14,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/atomicfile"
@@ -26,6 +28,7 @@ const (
 	// the repair that brings the quorum back.
 	commitWait    = time.Second
 	commitTimeout = 10 * time.Second
+	commitBatch   = 32
 	retryEvery    = time.Second
 	repeatTime    = 10 * time.Second
 	// byCluster is the actor of a record without an administrator.
@@ -255,11 +258,10 @@ func (s *Service) commitPending(ctx context.Context) {
 	minute := time.NewTicker(time.Minute)
 	defer minute.Stop()
 	for {
-		for _, r := range s.outbox.pending() {
-			if !s.enabled() || s.host.Leader() == "" || s.commit(ctx, r) != nil {
+		for batch := range slices.Chunk(s.outbox.pending(), commitBatch) {
+			if !s.enabled() || s.host.Leader() == "" || s.commitAll(ctx, batch) != nil {
 				break
 			}
-			s.outbox.drop(r)
 		}
 		var retry <-chan time.Time
 		left := s.outbox.pending()
@@ -280,11 +282,25 @@ func (s *Service) commitPending(ctx context.Context) {
 	}
 }
 
+// commitAll proposes records together, so that concurrent requests share a write to the log.
+func (s *Service) commitAll(ctx context.Context, records []fsm.AuditRecord) error {
+	var all errgroup.Group
+	for _, r := range records {
+		all.Go(func() error { return s.commit(ctx, r) })
+	}
+	return all.Wait()
+}
+
 func (s *Service) commit(ctx context.Context, r fsm.AuditRecord) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	r.Node = s.host.ID // the file may be from before the node got another ID
-	return s.host.Propose(ctx, fsm.RecordAudit{Record: r})
+	sent := r
+	sent.Node = s.host.ID // the file may be from before the node got another ID
+	err := s.host.Propose(ctx, fsm.RecordAudit{Record: sent})
+	if err == nil {
+		s.outbox.drop(r)
+	}
+	return err
 }
 
 func eventOf(r fsm.AuditRecord) admin.SiteEvent {
