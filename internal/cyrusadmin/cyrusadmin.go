@@ -83,6 +83,11 @@ func (c *Client) Create(ctx context.Context, name mbox.Name) error {
 	return err
 }
 
+// CreateOnDefault is Create for a backend that has defaultpartition, and so makes no choice. The connection stays open.
+func (c *Client) CreateOnDefault(ctx context.Context, name mbox.Name) error {
+	return c.create(ctx, name, c.WithNewID())
+}
+
 // CreateOn creates a mailbox on a partition.
 func (c *Client) CreateOn(ctx context.Context, name mbox.Name, partition string) error {
 	if err := checkPartition(partition); err != nil {

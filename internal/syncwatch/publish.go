@@ -36,6 +36,15 @@ func PublishOptions(ctx context.Context, pid int, log *slog.Logger) {
 	}
 }
 
+func (c cyrus) serveProfile(context.Context, struct{}) (profile.Profile, error) {
+	conf, err := c.config()
+	if err != nil {
+		return profile.Profile{}, err
+	}
+	hostname, _ := os.Hostname() // only a default for servername
+	return profile.Of(conf, hostname), nil
+}
+
 // publish writes the profile if it has changed, and returns what the file has.
 func publish(args []string, published profile.Profile, log *slog.Logger) profile.Profile {
 	current := profile.Profile{Unreadable: true}

@@ -3,6 +3,7 @@ package syncwatch
 import (
 	"log/slog"
 
+	"murder/internal/cyrusconf/profile"
 	"murder/internal/hostcall"
 )
 
@@ -12,5 +13,6 @@ func (c cyrus) handlers(log *slog.Logger) hostcall.Handlers {
 	c.handleServerData(h, log)
 	hostcall.Disks.Handle(h, (&disks{cyrus: c}).serve)
 	hostcall.Limits.Handle(h, (&limits{cyrus: c}).serve)
+	profile.Read.Handle(h, c.serveProfile)
 	return h
 }

@@ -89,7 +89,7 @@ var doors = map[string]int{
 	"cluster/pairs/pairstatus":    17,
 	"cluster/pairs/pairhistory":   4,
 	"cluster/pairs/restored":      5,
-	"cluster/pairs/pairoptions":   5,
+	"cluster/pairs/pairoptions":   6,
 	"cluster/pairs/replication":   39,
 
 	"cluster/pairs/failover/decide": 51,

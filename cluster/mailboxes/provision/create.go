@@ -10,6 +10,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/peer/outcome"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrusconf/profile"
 	"murder/internal/mbox"
 )
 
@@ -133,13 +134,13 @@ func checkAbsentOn(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) er
 }
 
 // createOn first removes what the mailbox would inherit.
-func (s *Service) createOn(ctx context.Context, d directory, server mbox.Server, name mbox.Name, releases []release) ([]string, error) {
-	c, err := s.dial(ctx, server)
+func (s *Service) createOn(ctx context.Context, d directory, server mbox.Server, name mbox.Name, releases []release) (_ []string, err error) {
+	c, err := s.connect(ctx, server)
 	if err != nil {
 		return nil, err
 	}
-	defer c.Close()
-	if err := checkAbsentOn(ctx, c, name); err != nil {
+	defer func() { s.pool.put(c, err) }()
+	if err := checkAbsentOn(ctx, c.Client, name); err != nil {
 		return nil, err
 	}
 
@@ -152,10 +153,10 @@ func (s *Service) createOn(ctx context.Context, d directory, server mbox.Server,
 			return nil, err
 		}
 	}
-	if err := removeUnusedQuota(ctx, d, c, name); err != nil {
+	if err := removeUnusedQuota(ctx, d, c.Client, name); err != nil {
 		return nil, backendError(server, "removing the earlier quota of "+string(name), err)
 	}
-	if err := createMailbox(ctx, c, name); err != nil {
+	if err := createMailbox(ctx, c, name, s.profileOf(ctx, c)); err != nil {
 		return nil, err
 	}
 	if parent, _ := d.parentServer(name); parent != "" || !isShared(name) {
@@ -185,14 +186,21 @@ func (s *Service) closeShared(ctx context.Context, server mbox.Server, name mbox
 	return c.SetRights(ctx, name, "anyone", "")
 }
 
-func createMailbox(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
-	if name.IsInbox() {
-		created, err := autocreate(ctx, c, name)
+// createMailbox takes the shortcuts that the backend's options allow. Without them, it must try a login for each user, because
+// autocreate_users can exclude some (autocreate.c, autocreate_user).
+func createMailbox(ctx context.Context, c *conn, name mbox.Name, options profile.Profile) error {
+	if name.IsInbox() && options.Options["autocreate_quota"] != "-1" {
+		created, err := autocreate(ctx, c.Client, name)
 		if created || err != nil {
 			return err
 		}
 	}
-	if err := c.Create(ctx, name); err != nil {
+
+	create := c.CreateOnDefault
+	if !options.DefaultPartition {
+		create, c.ended = c.Create, true
+	}
+	if err := create(ctx, name); err != nil {
 		return changeError(c.Conn().Server, "creating", name, err)
 	}
 	return nil

@@ -38,14 +38,15 @@ func (s *Service) newPlacer(ctx context.Context, d directory, settings placement
 		visited: make(map[mbox.Server]visit), added: make(map[mbox.Server]int)}
 	p.config.NearlyFull = func(server mbox.Server) bool { return capacity.NearlyFull(d.View, server) }
 	p.visit = func(server mbox.Server) (placement.Space, error) {
-		c, err := s.dial(ctx, server)
+		c, err := s.connect(ctx, server)
 		if err != nil {
 			return placement.Space{}, err
 		}
-		defer c.Close()
+		defer s.pool.put(c, nil)
 		if !p.config.NeedsSpace() {
 			return placement.Space{}, nil
 		}
+		c.ended = true
 		space, _ := c.FreeSpace(ctx) // zero means unknown
 		return placement.Space(space), nil
 	}

@@ -20,6 +20,7 @@ import (
 	"murder/cluster/service"
 	"murder/internal/auth"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrusconf/profile"
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
 	"murder/internal/placement"
@@ -44,6 +45,8 @@ type Config struct {
 	// RemoveOldFiles removes what moves have left of the user with an inbox's unique ID, and describes what stays permanently.
 	RemoveOldFiles func(ctx context.Context, uniqueID string) (remains []string, err error)
 	Backups        Backups
+	// Profile is pairoptions.Current.
+	Profile func(context.Context, *service.Host, mbox.Server) profile.Profile
 	// KickAll is sessions.Service.KickAll.
 	KickAll func(ctx context.Context, user string, match func(admin.Session) bool, reason string) (users []string, complete bool)
 }
@@ -55,6 +58,7 @@ type Service struct {
 	admin backends.Admin
 	turn  atomic.Uint64 // of placements
 	modes deleteModes
+	pool  pool
 
 	unexpunges atomic.Int32  // in progress
 	releasing  chan struct{} // held while a frontend's request is served

@@ -28,7 +28,7 @@ type QuotaReport struct {
 }
 
 // Quota sets the storage limit, if the request has one, and returns the quota as Cyrus then reports it.
-func (s *Service) Quota(ctx context.Context, req QuotaRequest) (QuotaReport, error) {
+func (s *Service) Quota(ctx context.Context, req QuotaRequest) (_ QuotaReport, err error) {
 	set := req.Limit != ""
 	limit, err := ParseLimit(req.Limit)
 	if set && err != nil {
@@ -53,11 +53,11 @@ func (s *Service) Quota(ctx context.Context, req QuotaRequest) (QuotaReport, err
 	}
 
 	server := root.Location.Server()
-	c, err := s.dial(ctx, server)
+	c, err := s.connect(ctx, server)
 	if err != nil {
 		return QuotaReport{}, err
 	}
-	defer c.Close()
+	defer func() { s.pool.put(c, err) }()
 
 	var before cyrusadmin.Storage
 	if set {
@@ -70,7 +70,7 @@ func (s *Service) Quota(ctx context.Context, req QuotaRequest) (QuotaReport, err
 
 	now, err := c.Storage(ctx, root.Name)
 	if err == nil && now.Limit == cyrusadmin.Unlimited {
-		now.Used, err = usedKiB(ctx, c, d.subtree(root.Name))
+		now.Used, err = usedKiB(ctx, c.Client, d.subtree(root.Name))
 	}
 	if err != nil {
 		return QuotaReport{}, backendError(server, "reading the quota of "+string(root.Name), err)

@@ -36,7 +36,7 @@ type monitor struct{ host *service.Host }
 // Register adds the services to a node.
 func Register(h *service.Host, syncWatch hostcall.Client) {
 	m := &monitor{host: h}
-	h.Register(poll("pairoptions", pollEvery, m.compareAll, callProfile.Handle(serveProfile)))
+	h.Register(poll("pairoptions", pollEvery, m.compareAll, callProfile.Handle(serveProfile), forward(profile.Read, syncWatch)))
 	h.Register(poll("serverdata", mergeEvery, m.mergeAll, forward(serverdata.Read, syncWatch), forward(serverdata.Write, syncWatch)))
 }
 
@@ -95,6 +95,14 @@ func Compare(ctx context.Context, h *service.Host, backend, replica mbox.Server)
 // SMTPHost returns the MTA that a server's agent reports, or "". It runs on a coordinator, and does not validate the address.
 func SMTPHost(ctx context.Context, h *service.Host, server mbox.Server) string {
 	return profileOf(collect(ctx, h, server), server).SMTPHost
+}
+
+// Current returns a server's profile as its files are now, or only its name if no agent reports that. It runs on a coordinator.
+func Current(ctx context.Context, h *service.Host, server mbox.Server) profile.Profile {
+	reports := query(ctx, h, []mbox.Server{server}, func(ctx context.Context, r *report) {
+		r.profile, _ = viaAgent(profile.Read).Call(ctx, h, r.node, struct{}{})
+	})
+	return profileOf(reports, server)
 }
 
 // report is an agent's response.

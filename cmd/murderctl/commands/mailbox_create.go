@@ -2,6 +2,7 @@ package commands
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"murder/cluster/admin"
 	"murder/cluster/mailboxes/provision"
@@ -22,6 +24,10 @@ const (
 	reuseNameHelp  = "give an earlier user's name to another person, and remove the rights that it has left"
 	sameUserHelp   = "only the inbox is being replaced: NAME keeps its rights on other mailboxes"
 	maxNamesListed = 20
+
+	concurrentCreates = 8
+	// maxUnreplicated is how far a list may run ahead of a synchronous replica. A long backlog would make barriers late.
+	maxUnreplicated = 100
 )
 
 func newMailboxCreate(c *ctl) *cobra.Command {
@@ -102,37 +108,74 @@ func firstLines(lines []string) []string {
 	return append(lines[:maxNamesListed:maxNamesListed], fmt.Sprintf("and %d more; -o json lists all", len(lines)-maxNamesListed))
 }
 
-// createAll stops at the first failure, and prints what it has created until then. A list waits for each replica once.
+// createAll stops at the first failure, and prints what it has created until then.
 func (c *ctl) createAll(cmd *cobra.Command, plan provision.CreatePlan) error {
-	created, reported := []provision.QuotaReport{}, time.Now()
 	for i, m := range plan.Mailboxes {
-		m.NoWait = len(plan.Mailboxes) > 1 && slices.Contains(plan.Synchronous, mbox.Server(m.Backend))
-		report, err := post(c, cmd, provision.Create, m)
-		if err != nil && i == 0 {
+		plan.Mailboxes[i].NoWait = len(plan.Mailboxes) > 1 && slices.Contains(plan.Synchronous, mbox.Server(m.Backend))
+	}
+
+	created, reported, awaited := []provision.QuotaReport{}, time.Now(), 0
+	for total := len(plan.Mailboxes); len(created) < total; {
+		reports, err := c.createGroup(cmd, nextGroup(plan.Mailboxes, len(created), awaited+maxUnreplicated))
+		created = append(created, reports...)
+		if err != nil && len(created) == 0 {
 			return err
 		}
 		if err != nil {
 			c.planDone(cmd) // the rest is another plan
-			err = fmt.Errorf("stopped after %d of %d; to continue, repeat the command with --skip-existing: %w", i, len(plan.Mailboxes), err)
+			err = fmt.Errorf("stopped after %d of %d; to continue, repeat the command with --skip-existing: %w", len(created), total, err)
 			return errors.Join(err, c.awaitCreated(cmd, plan), c.show(cmd, created, quotaTable(created...)))
 		}
 
-		created, plan.Notes = append(created, report), append(plan.Notes, report.Notes...)
+		if len(created) == min(awaited+maxUnreplicated, total) {
+			awaited = len(created)
+			if err := c.awaitCreated(cmd, plan); err != nil {
+				c.planDone(cmd)
+				return fmt.Errorf("%w; after any failover, repeat the command with --skip-existing, and check the quotas", err)
+			}
+		}
 		if time.Since(reported) > 2*time.Second {
-			cmd.PrintErrf("created %d of %d\n", len(created), len(plan.Mailboxes))
+			cmd.PrintErrf("created %d of %d\n", len(created), total)
 			reported = time.Now()
 		}
 	}
 
-	if err := c.awaitCreated(cmd, plan); err != nil {
-		c.planDone(cmd)
-		return fmt.Errorf("%w; after any failover, repeat the command with --skip-existing, and check the quotas", err)
+	for _, report := range created {
+		plan.Notes = append(plan.Notes, report.Notes...)
 	}
-
 	defer printRemarks(cmd, firstLines(slices.Compact(plan.Notes)))
 	t := quotaTable(created...)
 	t.Head[0] = "CREATED"
 	return c.show(cmd, created, t)
+}
+
+// nextGroup returns the requests from start on, and before limit, that may run concurrently. Only inboxes may, because
+// other mailboxes need their parents. The first request runs alone, so that a general problem is reported once.
+func nextGroup(list []provision.CreateRequest, start, limit int) []provision.CreateRequest {
+	isInbox := func(i int) bool { return mbox.Name(list[i].Name).IsInbox() }
+	end := start + 1
+	for start > 0 && end < min(limit, len(list)) && isInbox(start) && isInbox(end) {
+		end++
+	}
+	return list[start:end]
+}
+
+// createGroup returns the reports in the order of the requests. After a failure it only waits for those that are running.
+func (c *ctl) createGroup(cmd *cobra.Command, group []provision.CreateRequest) ([]provision.QuotaReport, error) {
+	reports, errs := make([]provision.QuotaReport, len(group)), make([]error, len(group))
+	running, failed := errgroup.WithContext(context.Background())
+	running.SetLimit(concurrentCreates)
+	for i, m := range group {
+		running.Go(func() error {
+			if failed.Err() == nil {
+				reports[i], errs[i] = post(c, cmd, provision.Create, m)
+			}
+			return errs[i]
+		})
+	}
+	_ = running.Wait() // errs has all
+
+	return slices.DeleteFunc(reports, func(r provision.QuotaReport) bool { return r.Name == "" }), errors.Join(errs...)
 }
 
 func (c *ctl) awaitCreated(cmd *cobra.Command, plan provision.CreatePlan) (err error) {

@@ -44,7 +44,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.delegate.Register(h, registry)
 	d.provision.Register(h, provision.Config{Backends: registry, Placement: d.servedPlacement, Account: d.newUserAccount,
 		AppPasswords: d.appPasswordsOf, AppDatabases: d.appDatabasesOf, ForgetLogins: d.forgetLogins,
-		RemoveOldFiles: d.mover.RemoveOldFiles, Backups: &d.mailBackup, KickAll: d.sessions.KickAll})
+		RemoveOldFiles: d.mover.RemoveOldFiles, Backups: &d.mailBackup, KickAll: d.sessions.KickAll, Profile: pairoptions.Current})
 	d.undeleter.Register(h, registry)
 	d.checkup.Register(h, checkup.Config{Backends: registry, Frontend: d.checkedFrontend, Logins: d.operations.logins,
 		Replication: d.pairStatus.CheckReplication})

@@ -11,6 +11,7 @@ import (
 
 	"murder/internal/cyrusconf/merge"
 	"murder/internal/cyrusconf/syntax"
+	"murder/internal/hostcall"
 )
 
 const (
@@ -22,6 +23,9 @@ const (
 	maxValue = 1024
 )
 
+// Read returns the profile of the files as they are now.
+const Read hostcall.Request[struct{}, Profile] = "profile"
+
 // Profile is part of the protocol between releases: a value's spelling must not change.
 type Profile struct {
 	Server string `json:"server"`
@@ -31,6 +35,8 @@ type Profile struct {
 	SMTPHost string `json:"smtp_host,omitempty"`
 	// ReadOnly means that users could change nothing, or get no mail.
 	ReadOnly bool `json:"read_only,omitempty"`
+	// DefaultPartition means that imapd has that option.
+	DefaultPartition bool `json:"default_partition,omitempty"`
 	// Unreadable means that the configuration could not be parsed. The other fields are then empty.
 	Unreadable bool `json:"unreadable,omitempty"`
 }
@@ -44,6 +50,7 @@ func Of(conf *merge.Server, hostname string) Profile {
 		p.Options[name] = withOverrides(conf, name)
 	}
 
+	p.DefaultPartition = conf.Option("defaultpartition") != ""
 	for _, program := range []string{"imapd", "lmtpd"} {
 		p.ReadOnly = p.ReadOnly || value(conf, program, "readonly") == "yes" || value(conf, program, "replicaonly") == "yes"
 	}
