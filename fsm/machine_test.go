@@ -114,6 +114,11 @@ func TestAscendAt(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", prefix, got, want)
 		}
 	}
+	rest := ""
+	r.m.View().AscendAtFrom("a.example!", "b", func(e mbox.Entry) bool { rest += string(e.Name); return true })
+	if rest != "be" {
+		t.Errorf("from b on: got %q", rest)
+	}
 	n := 0
 	r.m.View().AscendAt("a.example!", func(mbox.Entry) bool { n++; return n < 2 })
 	if n != 2 {

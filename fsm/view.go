@@ -86,18 +86,23 @@ func (v *View) Ascend(from mbox.Name, yield func(mbox.Entry) bool) {
 // AscendAt walks the mailboxes whose location begins with prefix, in mbox.OrderDB. The others cost
 // little: many mailboxes share one location, and only what is yielded is unpacked.
 func (v *View) AscendAt(prefix string, yield func(mbox.Entry) bool) {
-	v.itemsAt(prefix, func(it item) bool { return yield(it.entry()) })
+	v.AscendAtFrom(prefix, "", yield)
+}
+
+// AscendAtFrom is AscendAt from a name on.
+func (v *View) AscendAtFrom(prefix string, from mbox.Name, yield func(mbox.Entry) bool) {
+	v.itemsAt(prefix, from, func(it item) bool { return yield(it.entry()) })
 }
 
 // AscendAtWithoutACL is AscendAt with empty ACLs, which saves an allocation for each mailbox.
 func (v *View) AscendAtWithoutACL(prefix string, yield func(mbox.Entry) bool) {
-	v.itemsAt(prefix, func(it item) bool { return yield(it.entryWith("")) })
+	v.itemsAt(prefix, "", func(it item) bool { return yield(it.entryWith("")) })
 }
 
-func (v *View) itemsAt(prefix string, yield func(item) bool) {
+func (v *View) itemsAt(prefix string, from mbox.Name, yield func(item) bool) {
 	var last *shared
 	fits := false
-	v.mailboxes.Scan(func(it item) bool {
+	v.mailboxes.Ascend(item{name: from}, func(it item) bool {
 		if it.shared != last {
 			last, fits = it.shared, strings.HasPrefix(string(it.location), prefix)
 		}

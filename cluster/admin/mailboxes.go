@@ -74,7 +74,7 @@ func list(v mbox.View, q MailboxQuery) MailboxPage {
 	page := MailboxPage{Index: v.Index(), Mailboxes: []Mailbox{}}
 	match := q.matcher()
 	scanned, last := 0, mbox.Name("")
-	q.walk().Over(v, func(e mbox.Entry) bool {
+	q.ascend(v, q.walk(), func(e mbox.Entry) bool {
 		if len(page.Mailboxes) == q.Limit || scanned == maxScan {
 			page.Next = string(last)
 			return false
@@ -87,6 +87,20 @@ func list(v mbox.View, q MailboxQuery) MailboxPage {
 		return true
 	})
 	return page
+}
+
+// locatedView skips the records of other backends without unpacking them. *fsm.View is one.
+type locatedView interface {
+	AscendAtFrom(prefix string, from mbox.Name, yield func(mbox.Entry) bool)
+}
+
+// ascend is w.Over, but may leave out the records of other backends.
+func (q MailboxQuery) ascend(v mbox.View, w mbox.Walk, yield func(mbox.Entry) bool) {
+	if located, ok := v.(locatedView); ok && q.Server != "" && w.Prefix == "" && w.Depth < 0 {
+		located.AscendAtFrom(q.Server, w.From, yield)
+		return
+	}
+	w.Over(v, yield)
 }
 
 // walk is the way past all that can match.

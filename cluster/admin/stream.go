@@ -112,7 +112,7 @@ func (h handler) mailboxStream(w http.ResponseWriter, r *http.Request) {
 	for more := true; more && err == nil; {
 		begun, sent := time.Now(), way.From
 		more = false
-		way.Over(h.node.View(), func(e mbox.Entry) bool {
+		q.ascend(h.node.View(), way, func(e mbox.Entry) bool {
 			if e.Name == sent || !match(e) {
 				return true
 			}

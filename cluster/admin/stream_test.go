@@ -116,6 +116,29 @@ func (v counted) Ascend(from mbox.Name, yield func(mbox.Entry) bool) {
 	v.names.Ascend(from, func(e mbox.Entry) bool { *v.looked++; return yield(e) })
 }
 
+// located has all its records on b1.
+type located struct{ counted }
+
+func (v located) AscendAtFrom(prefix string, from mbox.Name, yield func(mbox.Entry) bool) {
+	if strings.HasPrefix("b1!p", prefix) {
+		v.names.Ascend(from, yield)
+	}
+}
+
+func TestListOfABackendSkipsTheOthers(t *testing.T) {
+	looked := 0
+	api := Handler(mapNode{view: func() mbox.View { return located{counted{names{"a", "b", "c"}, &looked}} }})
+	for query, want := range map[string]int{"server=b1": 3, "server=b1&after=a": 2, "server=b1&pattern=*c": 1, "server=b": 0, "server=b2": 0} {
+		for _, path := range []string{"/v1/list?", "/v1/mailboxes?"} {
+			w := httptest.NewRecorder()
+			api.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path+query, nil))
+			if got := strings.Count(w.Body.String(), `"name"`); got != want || looked > 0 {
+				t.Errorf("%s%s: %d names, want %d; looked at %d", path, query, got, want, looked)
+			}
+		}
+	}
+}
+
 // Both kinds of lists say the same, and look at little more than what they say.
 func TestListLooksAtWhatItSays(t *testing.T) {
 	var all names

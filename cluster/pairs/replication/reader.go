@@ -48,7 +48,7 @@ func (r reader) positions(ctx context.Context, server mbox.Server, names []mbox.
 
 // sweep returns a backend's mailboxes from a cursor on, and where the sweep continues: "" at the end.
 func sweep(v *fsm.View, backend mbox.Server, cursor mbox.Name) (names []mbox.Name, next mbox.Name) {
-	v.Ascend(cursor, func(e mbox.Entry) bool {
+	v.AscendAtFrom(string(backend), cursor, func(e mbox.Entry) bool {
 		if len(names) == perRound {
 			next = e.Name
 		} else if diff.Covers(v, backend, e) {
