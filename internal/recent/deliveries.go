@@ -139,10 +139,11 @@ func (l *Log) AddRefusal(user string, d Delivery) {
 
 // Deliveries returns a user's deliveries and refusals, newest first. Each kind gets half of the time.
 func (l *Log) Deliveries(ctx context.Context, user string, within time.Duration) (list []Delivery) {
+	q := Query{Period{Since: time.Now().Add(-MaxAge)}, func(x *Index) bool { return x.Has(user) }}
 	for _, kind := range kinds {
 		ctx, cancel := context.WithTimeout(ctx, within/2)
 		full := len(list) + Limit
-		l.Scan(ctx, kind, Period{Since: time.Now().Add(-MaxAge)}, func(d *Delivery) bool {
+		l.Scan(ctx, kind, q, func(d *Delivery) bool {
 			if d.User == user {
 				list = append(list, d.Clone())
 			}

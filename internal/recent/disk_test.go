@@ -66,7 +66,7 @@ func (f *frontend) add(kind Kind, n int) {
 func (f *frontend) want(period Period, records, gaps int) Coverage {
 	f.t.Helper()
 	count, previous := 0, int64(math.MaxInt64)
-	c := f.Scan(f.t.Context(), Deliveries, period, func(d *Delivery) bool {
+	c := f.Scan(f.t.Context(), Deliveries, Query{Period: period}, func(d *Delivery) bool {
 		if d.Size >= previous {
 			f.t.Fatalf("record %d follows %d", d.Size, previous)
 		}
@@ -258,7 +258,7 @@ func TestScanEndsWhileAReadHangs(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	count, result := 0, make(chan Coverage)
-	go func() { result <- f.Scan(ctx, Deliveries, Period{}, func(*Delivery) bool { count++; return true }) }()
+	go func() { result <- f.Scan(ctx, Deliveries, Query{}, func(*Delivery) bool { count++; return true }) }()
 
 	pipe, err := os.OpenFile(paths[0], os.O_WRONLY, 0) // returns when the scan has opened it
 	f.must(err)
@@ -294,12 +294,12 @@ func TestResumedScanHasEachRecordOnce(t *testing.T) {
 		return true
 	}
 
-	c := f.Scan(ctx, Deliveries, Period{}, each)
+	c := f.Scan(ctx, Deliveries, Query{}, each)
 	for ; c.TimedOut && len(c.Gaps) == 0; rounds++ {
 		f.add(Deliveries, 7)
 		f.save()
 		ctx, cancel = context.WithCancel(t.Context())
-		c = f.Resume(ctx, Deliveries, Period{}, c.Rest, each)
+		c = f.Resume(ctx, Deliveries, Query{}, c.Rest, each)
 		cancel()
 	}
 	if next != 0 || rounds < 5 || len(c.Gaps) > 0 || !c.Since.Equal(f.want(Period{}, int(f.added), 0).Since) {

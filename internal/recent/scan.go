@@ -17,6 +17,13 @@ func (p Period) overlaps(from, to time.Time) bool {
 	return !to.Before(p.Since) && (p.Until.IsZero() || !from.After(p.Until))
 }
 
+// Query limits what a scan has to read.
+type Query struct {
+	Period
+	// Wanted, if set, lets a scan skip a file by returning false. It may be called after the scan has ended.
+	Wanted func(*Index) bool
+}
+
 // Coverage says what a scan could see.
 type Coverage struct {
 	Since    time.Time // how far back it could go; zero for the start of a Log without files
@@ -34,8 +41,8 @@ type Position struct {
 
 // Scan calls each for the records of a period, newest first, until it returns false. It reads the files only until ctx ends,
 // even if the disk hangs. Use Clone to keep a record.
-func (l *Log) Scan(ctx context.Context, kind Kind, period Period, each func(*Delivery) bool) Coverage {
-	s := scan{period: period, each: each}
+func (l *Log) Scan(ctx context.Context, kind Kind, q Query, each func(*Delivery) bool) Coverage {
+	s := scan{period: q.Period, wanted: q.Wanted, each: each}
 	s.readRing(l.ringOf(kind))
 	s.Since = horizon(l.ringOf(kind))
 
@@ -47,8 +54,8 @@ func (l *Log) Scan(ctx context.Context, kind Kind, period Period, each func(*Del
 }
 
 // Resume continues a scan that has timed out.
-func (l *Log) Resume(ctx context.Context, kind Kind, period Period, from Position, each func(*Delivery) bool) Coverage {
-	s := scan{Coverage: Coverage{Since: from.Reached}, period: period, each: each, fromRing: from.FromRing}
+func (l *Log) Resume(ctx context.Context, kind Kind, q Query, from Position, each func(*Delivery) bool) Coverage {
+	s := scan{Coverage: Coverage{Since: from.Reached}, period: q.Period, wanted: q.Wanted, each: each, fromRing: from.FromRing}
 	if d := l.disk.Load(); d != nil {
 		s.readFiles(ctx, d, &d.series[kind], from.File)
 	}
@@ -58,6 +65,7 @@ func (l *Log) Resume(ctx context.Context, kind Kind, period Period, from Positio
 type scan struct {
 	Coverage
 	period Period
+	wanted func(*Index) bool
 	each   func(*Delivery) bool
 
 	record   Delivery
@@ -98,7 +106,7 @@ func (s *scan) readFiles(ctx context.Context, d *disk, series *series, newest in
 			continue
 		}
 		if s.period.overlaps(f.earliest(), later(f.latest(), reached)) {
-			err := d.read(ctx, series.path(f), f.size, func(c contents) { s.readFile(f, &c, reached) })
+			err := d.read(ctx, series.path(f), f.size, s.wanted, func(c contents) { s.readFile(f, &c, reached) })
 			if err != nil {
 				s.Since, s.TimedOut, s.Rest = reached, true, Position{f.number, s.fromRing, reached}
 				return
@@ -129,8 +137,8 @@ func (s *scan) readFile(f file, c *contents, next time.Time) {
 	}
 }
 
-// read passes a file's contents to use. It fails only if ctx ends first.
-func (d *disk) read(ctx context.Context, path string, size int64, use func(contents)) error {
+// read passes a file's contents to use, without the records if its index is not wanted. It fails only if ctx ends first.
+func (d *disk) read(ctx context.Context, path string, size int64, wanted func(*Index) bool, use func(contents)) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -142,7 +150,10 @@ func (d *disk) read(ctx context.Context, path string, size int64, use func(conte
 
 	result := make(chan []byte)
 	go func() {
-		data := readUpTo(path, min(size, maxFile))
+		data := []byte(seal) // a file with an index has no gap
+		if x := readIndex(path, size); x == nil || wanted == nil || wanted(x) {
+			data = readUpTo(path, 0, min(size, maxFile))
+		}
 		select {
 		case result <- data:
 		case <-ctx.Done():
@@ -161,13 +172,14 @@ func (d *disk) read(ctx context.Context, path string, size int64, use func(conte
 }
 
 // readUpTo returns what it can read. After an error that lacks the seal, so the scan reports a gap.
-func readUpTo(path string, size int64) []byte {
+func readUpTo(path string, offset, size int64) []byte {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil
 	}
 	defer f.Close()
 
+	_, _ = f.Seek(offset, io.SeekStart) // a regular file allows it
 	data := make([]byte, size)
 	n, _ := io.ReadFull(f, data)
 	return data[:n]

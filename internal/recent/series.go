@@ -24,6 +24,7 @@ type series struct {
 	open   bool  // the last file ends just before record number saved, and can be continued
 	saved  int64
 	held   int64 // see hold
+	index  Index // of the last file
 
 	mu    sync.Mutex // never held during I/O
 	files []file     // oldest first
@@ -158,6 +159,7 @@ func (s *series) saveSome(end int64) error {
 	var batch []byte
 	var at time.Time
 	encode := func(record *stored) { batch, at = appendRecord(batch, record), record.at }
+	reserved := len(s.index.end(s.fileSize))
 
 	n := s.saved
 	for ; n < end; n++ {
@@ -166,7 +168,7 @@ func (s *series) saveSome(end int64) error {
 			s.open, s.saved = false, s.ring.first()
 			return nil
 		}
-		fits := s.open && s.last().covers(at) && s.last().size+int64(len(batch)+len(seal)) <= s.fileSize
+		fits := s.open && s.last().covers(at) && s.last().size+int64(len(batch)+reserved) <= s.fileSize
 		if !fits {
 			batch = batch[:before]
 			break
@@ -176,6 +178,7 @@ func (s *series) saveSome(end int64) error {
 		return s.begin(at)
 	}
 
+	s.index.addRecords(parseFile(batch))
 	if err := s.extend(batch); err != nil {
 		return err
 	}
@@ -194,7 +197,7 @@ func (s *series) begin(start time.Time) error {
 	}
 
 	err := s.finish()
-	s.number, s.open = next.number, true
+	s.number, s.open, s.index = next.number, true, Index{}
 	s.publish(append(s.files, next))
 	return err
 }
@@ -204,7 +207,7 @@ func (s *series) finish() error {
 		return nil
 	}
 	s.open = false
-	return s.extend([]byte(seal))
+	return s.extend(s.index.end(s.last().size))
 }
 
 // extend writes at the known end of the last file, so a retry overwrites a partial write.

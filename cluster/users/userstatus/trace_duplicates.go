@@ -81,10 +81,14 @@ func (s *Service) searchEarlier(ctx context.Context, _ identity.Member, arrivals
 		byID[a.MessageID] = append(byID[a.MessageID], i)
 	}
 
+	wanted := func(x *recent.Index) bool {
+		return slices.ContainsFunc(arrivals, func(a arrival) bool { return x.Has(a.MessageID) })
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, briefScan)
 	defer cancel()
 	firsts := make([]arrival, len(arrivals))
-	s.Recent.Scan(ctx, recent.Deliveries, period, func(d *recent.Delivery) bool {
+	s.Recent.Scan(ctx, recent.Deliveries, recent.Query{Period: period, Wanted: wanted}, func(d *recent.Delivery) bool {
 		for _, i := range byID[d.MessageID] {
 			recorded := arrival{d.At, d.Backend, cmp.Or(d.User, d.To), d.MessageID, d.DateHash}
 			if resultOf(d.Code) == delivered && arrivals[i].repeats(recorded) {

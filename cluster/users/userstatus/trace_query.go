@@ -136,6 +136,16 @@ func (m *matcher) resembles(d *recent.Delivery) bool {
 	return wanted != "" && oneTypoApart(wanted, got) && (wantedDomain == "" || oneTypoApart(wantedDomain, gotDomain))
 }
 
+// wants is false for a file in which no record can match or resemble.
+func (m *matcher) wants(x *recent.Index) bool {
+	lacks := func(t term) bool {
+		return !x.Has(t.text) && (t.literal == "" || !x.Has(t.literal)) && (t.user == "" || !x.Has(t.user))
+	}
+	terms := []term{m.anyField, m.messageID, m.queueID, m.from, m.to}
+	matches := !slices.ContainsFunc(terms, lacks) && (m.unprotected == "" || x.Has(recent.WordUnprotected))
+	return matches || cmp.Or(m.to, m.anyField).text != "" && x.Has(recent.WordUnknown)
+}
+
 func (m *matcher) inPeriod(d *recent.Delivery) bool {
 	return !d.At.Before(m.since) && (m.until.IsZero() || !d.At.After(m.until))
 }

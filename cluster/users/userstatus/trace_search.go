@@ -144,13 +144,13 @@ func (s *Service) scan(ctx context.Context, within time.Duration, kind recent.Ki
 		return found.count <= req.Limit
 	}
 
-	period := recent.Period{Since: cmp.Or(m.unprotectedFrom, m.since), Until: m.until}
+	q := recent.Query{Period: recent.Period{Since: cmp.Or(m.unprotectedFrom, m.since), Until: m.until}, Wanted: m.wants}
 	switch {
 	case req.Resume == nil:
-		found.Coverage = s.Recent.Scan(ctx, kind, period, each)
+		found.Coverage = s.Recent.Scan(ctx, kind, q, each)
 		found.Since = cmp.Or(found.Since, s.started)
 	case rest.File != 0:
-		found.Coverage = s.Recent.Resume(ctx, kind, period, rest.Position, each)
+		found.Coverage = s.Recent.Resume(ctx, kind, q, rest.Position, each)
 	}
 	return found
 }

@@ -2,6 +2,7 @@ package userstatus
 
 import (
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net/url"
 	"strings"
@@ -15,6 +16,27 @@ import (
 	"murder/internal/recent"
 )
 
+// indexOf returns the index of a file with some records.
+func indexOf(t *testing.T, records ...recent.Delivery) (index *recent.Index) {
+	storage := recent.Storage{Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler), Spare: func() int64 { return 1 << 30 },
+		Limits: func() (time.Duration, int64) { return time.Hour, 1 << 30 }}
+	var writer, reader recent.Log
+	for i := range 1000 {
+		d := records[i%len(records)]
+		d.At, d.Text = time.Now(), strings.Repeat("x", recent.MaxField)
+		writer.AddDelivery(d.User, d)
+	}
+	for _, l := range []*recent.Log{&writer, &reader} {
+		l.Persist(storage)
+		if err := l.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	reader.Scan(t.Context(), recent.Deliveries, recent.Query{Wanted: func(x *recent.Index) bool { index = x; return false }}, nil)
+	return index
+}
+
 func TestTraceQueries(t *testing.T) {
 	localUser := func(address string) (mbox.UserID, bool) {
 		local, _ := splitAddress(address)
@@ -23,6 +45,10 @@ func TestTraceQueries(t *testing.T) {
 	at := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	mail := recent.Delivery{At: at, From: "ben@partner.example", To: "Jane+lists@example.org", User: "jane", MessageID: "a@b", QueueIDs: "Q1 Q2"}
 	typo := recent.Delivery{At: at, To: "jnae@example.org", User: "jnae", Unknown: true, Lookup: true}
+	index, indexOfMail := indexOf(t, mail, typo), indexOf(t, mail)
+	if newMatcher(admin.TraceQuery{Any: "john"}, localUser).wants(indexOfMail) {
+		t.Error("a file without a match would be read")
+	}
 
 	for query, want := range map[string]string{
 		"any=jane":                           "mail similar",
@@ -62,6 +88,9 @@ func TestTraceQueries(t *testing.T) {
 			if hit {
 				got = append(got, []string{"mail", "typo", "similar"}[i])
 			}
+		}
+		if err == nil && (len(got) > 0 && !m.wants(index) || m.matches(&mail) && !m.wants(indexOfMail)) {
+			t.Errorf("%s: the file would be skipped", query)
 		}
 		if err != nil {
 			got = []string{"error"}
