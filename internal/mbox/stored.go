@@ -20,6 +20,8 @@ type Stored struct {
 	Mailbox Name `json:"mailbox"`
 	// Subtree marks an upload, which may be in any mailbox below Mailbox too.
 	Subtree bool `json:"subtree,omitempty"`
+	// ID narrows Subtree to the mailbox with that unique ID, if the backend can find it.
+	ID string `json:"id,omitempty"`
 	// Delivered marks an LMTP delivery. Sieve may then have chosen another mailbox.
 	Delivered bool `json:"delivered,omitempty"`
 	// Session is Cyrus's session ID, if no other message has it.

@@ -54,37 +54,37 @@ func isJMAPCall(path string) bool { return path == "/jmap" || path == "/jmap/" }
 type jmapObject map[string]json.RawMessage
 
 // jmapEffect judges the body of a JMAP request (RFC 8620 section 3.3). own means that it changes only the user's own messages.
-func jmapEffect(body []byte, user string) (most effect, own bool) {
+func jmapEffect(body []byte, user string) (most effect, own bool, targets []string) {
 	var request jmapObject
 	var calls [][2]json.RawMessage
 	if json.Unmarshal(body, &request) != nil || json.Unmarshal(request["methodCalls"], &calls) != nil {
-		return stores, false
+		return stores, false, []string{anyFolder}
 	}
 
 	own = true
 	for _, call := range calls {
-		e, ownCall := callEffect(call, user)
-		most, own = max(most, e), own && ownCall
+		e, ownCall, ids := callEffect(call, user)
+		most, own, targets = max(most, e), own && ownCall, append(targets, ids...)
 	}
-	return most, own
+	return most, own, usableTargets(targets)
 }
 
-func callEffect(call [2]json.RawMessage, user string) (_ effect, own bool) {
+func callEffect(call [2]json.RawMessage, user string) (_ effect, own bool, targets []string) {
 	var name string
 	var args jmapObject
 	if json.Unmarshal(call[0], &name) != nil || json.Unmarshal(call[1], &args) != nil {
-		return stores, false
+		return stores, false, []string{anyFolder}
 	}
 
 	_, method, _ := strings.Cut(name, "/")
 	own = (name == "Email/set" || name == "Email/import") && string(args["accountId"]) == `"`+user+`"`
 	switch {
 	case slices.Contains(jmapReads, method):
-		return reads, true
+		return reads, true, nil
 	case name == "Email/set" && !emailSetStores(args):
-		return changes, own
+		return changes, own, nil
 	}
-	return stores, own
+	return stores, own, callTargets(name, args)
 }
 
 // emailSetStores is false for a call that only changes keywords or destroys messages, as while a user reads mail.

@@ -25,6 +25,9 @@ const maxHeld = 1 << 20
 func (s *Server) admitUpload(r *http.Request, to *route) (err error) {
 	// Also without synchronous replication, which may be turned on during the request.
 	to.effect = effectOf(r)
+	if isJMAPCall(r.URL.Path) {
+		to.targets = []string{anyFolder}
+	}
 	var body []byte
 	if isJMAPCall(r.URL.Path) && to.upload != nil {
 		if body, r.Body, err = readAhead(r.Body, maxInspected); err != nil {
@@ -37,7 +40,7 @@ func (s *Server) admitUpload(r *http.Request, to *route) (err error) {
 	}
 
 	if isJMAPCall(r.URL.Path) {
-		if to.effect, to.own = jmapEffect(body, to.user); to.effect != stores {
+		if to.effect, to.own, to.targets = jmapEffect(body, to.user); to.effect != stores {
 			return nil
 		}
 	}
@@ -68,8 +71,8 @@ func (s *Server) awaitReplica(res *http.Response, to *route) (err error) {
 	}
 	if to.effect == stores {
 		upload.Trees = s.cfg.Namespace.NonMailRoots(to.inbox)
-		if isJMAPCall(path) {
-			upload.Trees = []mbox.Name{to.inbox}
+		for _, id := range to.targets {
+			upload.Folders = append(upload.Folders, mbox.Stored{Mailbox: to.inbox, Subtree: true, ID: id})
 		}
 	}
 	confirm := sync.OnceValue(func() error { return s.cfg.Uploads.Confirm(ctx, upload) })

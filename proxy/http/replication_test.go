@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -76,6 +77,41 @@ func TestOnlyOwnMessagesWaitForOneUser(t *testing.T) {
 		c.want(200)
 		if got := replica.Last(); !slices.Contains(got, mbox.Stored{Mailbox: want, Change: mbox.ChangeMailbox}) {
 			t.Errorf("%s waited for %v", call, got)
+		}
+	}
+}
+
+func TestJMAPCallNamesItsFolders(t *testing.T) {
+	const all = "all"
+	s, replica := newSyncSite(t, echo)
+	for call, want := range map[string]string{
+		`"Email/set", {"create": {"a": {"mailboxIds": {"y": true, "x": true}}}, "update": null}`: "x y",
+		`"Email/set", {"update": {"a": {"mailboxIds/x": true}, "b": {"mailboxIds/x": true}}}`:    "x",
+		`"Email/import", {"emails": {"a": {"mailboxIds": {"x": true}}}}`:                         "x",
+		`"EmailSubmission/set", {"onSuccessUpdateEmail": {"#a": {"mailboxIds/x": true}}}`:        "x",
+		`"CalendarEvent/set", {"create": {"a": {}}}`:                                             "",
+		`"Email/set", {"create": {"a": {"mailboxIds": {"$inbox": true}}}}`:                       all,
+		`"Email/set", {"create": {"a": {"mailboxIds": {"#new": true}}}}`:                         all,
+		`"Email/set", {"create": {"a": {"mailboxIds": "x"}}}`:                                    all,
+		`"Email/set", {"update": {"a": {"snoozed": {}}}}`:                                        all,
+		`"Email/set", {"#update": {"resultOf": "0"}}`:                                            all,
+		`"Email/set", []`:                   all,
+		`"Mailbox/set", {"destroy": ["x"]}`: all,
+	} {
+		body, c := `{"methodCalls": [["Email/get", {}, "0"], [`+call+`, "1"]]}`, s.dial()
+		c.send("POST /jmap/", alice, fmt.Sprint("Content-Length: ", len(body)))
+		c.write(body)
+		c.want(200)
+
+		var got []string
+		for _, stored := range replica.Last() {
+			if stored.Subtree && stored.Mailbox == "user.alice" {
+				got = append(got, cmp.Or(stored.ID, all))
+			}
+		}
+		calendars := slices.Contains(replica.Last(), mbox.Stored{Mailbox: "user.alice.#calendars", Subtree: true})
+		if strings.Join(got, " ") != want || want != all && !calendars {
+			t.Errorf("%s waited for %v", call, replica.Last())
 		}
 	}
 }

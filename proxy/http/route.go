@@ -39,6 +39,7 @@ type route struct {
 	upload    *upload      // nil without a body
 	effect    effect       // unless it only reads, its response waits for a synchronous replica
 	own       bool         // it changes nothing of other users
+	targets   []string     // the IDs of the mail folders in which it can store messages
 	accounts  []string     // that a JMAP request names
 	conn      *backendConn // that has carried it, unless it is anonymous
 }

@@ -2,6 +2,7 @@ package login
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"murder/internal/mbox"
@@ -29,6 +30,8 @@ type Upload struct {
 	Server mbox.Server
 	// Trees are the mailboxes in or below which it has stored content.
 	Trees []mbox.Name
+	// Folders are further mailboxes in which it has.
+	Folders []mbox.Stored
 	// Changes is what else it has changed. A request with only those needs no Admit, and is not traced.
 	Changes []mbox.Stored
 	// These are for murderctl trace.
@@ -56,7 +59,7 @@ func (u Uploads) Confirm(ctx context.Context, up Upload) error {
 		return nil
 	}
 
-	var stored []mbox.Stored
+	stored := slices.Clone(up.Folders)
 	for _, root := range up.Trees {
 		stored = append(stored, mbox.Stored{Mailbox: root, Subtree: true})
 	}

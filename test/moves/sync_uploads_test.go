@@ -171,6 +171,20 @@ func TestSyncUploadsSurviveAFailover(t *testing.T) {
 	}
 }
 
+func TestSyncUploadThatIsNotLogged(t *testing.T) {
+	t.Parallel()
+	s := startUploadSite(t, "require")
+	uploadKinds["draft"](s, t, "logged")
+	noError(t, s.be1.Extend(s.imapdConf+"http_sync_log: no\n", s.cyrusConf))
+	noError(t, s.be1.Restart())
+	s.wantProtected(t, "restarted")
+
+	if uploadKinds["draft"](s, t, "unlogged") && !hasUpload(s.be2, "unlogged") {
+		t.Fatal(safety.Violation + "the draft was acknowledged without the replica")
+	}
+	s.wantEvent(t, "mail in user.kim was not in its sync log")
+}
+
 func TestSyncUploadsDoNotStopARejoin(t *testing.T) {
 	t.Parallel()
 	s := startUploadSite(t, "prefer")

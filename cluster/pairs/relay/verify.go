@@ -97,6 +97,9 @@ func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *b
 		return "", err
 	}
 	called := time.Now()
+	if err := s.resolveIDs(ctx, backend, b, unseen); err != nil {
+		return "", fmt.Errorf("reading %s: %w", backend, err)
+	}
 	filed, err := s.readFiling(ctx, backend, b, unseen)
 	if err != nil {
 		return "", fmt.Errorf("reading a Sieve script on %s: %w", backend, err)
@@ -129,6 +132,40 @@ func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *b
 	}
 	return fmt.Sprintf("mail in %s was not in its sync log; check that all Cyrus services have sync_log, and that "+
 		"configdirectory is writable and not full", admin.Few(lacking)), nil
+}
+
+// resolveIDs replaces a tree with its mailbox of the given ID. Before Cyrus 3.6, the search would cost more than it saves.
+func (s *Service) resolveIDs(ctx context.Context, backend mbox.Server, b *barriers, unseen []mbox.Stored) error {
+	var ids []string
+	for _, mail := range unseen {
+		if mail.ID != "" {
+			ids = append(ids, mail.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+
+	var folders []cyrusadmin.Folder
+	err := inTurn(ctx, b.reading, func() error {
+		return s.query(ctx, backend, func(ctx context.Context, client *cyrusadmin.Client) (err error) {
+			if client.HasSieveFolders() {
+				folders, err = client.FoldersByID(ctx, ids)
+			}
+			return err
+		})
+	})
+	if _, refused := errors.AsType[*imapclient.StatusError](err); err != nil && !refused {
+		return err
+	}
+
+	for _, f := range folders {
+		tree := mbox.Stored{Mailbox: fsm.MoveRoot(f.Name), Subtree: true, ID: f.UniqueID}
+		if i := slices.Index(unseen, tree); i >= 0 && isAt(s.host.State(), backend, f.Name) {
+			unseen[i] = mbox.Stored{Mailbox: f.Name}
+		}
+	}
+	return nil
 }
 
 // checkVanished is for a backend that has none of the compared mailboxes. Unless they were deleted or renamed, it has lost its
