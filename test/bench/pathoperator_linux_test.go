@@ -37,13 +37,13 @@ var operatorPaths = []path{
 
 	page("overview", func(s *pathSite) (string, string) { return "/", "c1" }),
 	page("backends", func(s *pathSite) (string, string) { return "/backends", s.other.Server }),
-	page("search", func(s *pathSite) (string, string) { return "/mailboxes?q=" + s.reader[2:], s.reader }),
+	page("search", func(*pathSite) (string, string) { return "/mailboxes?q=mar", "<mark>mar</mark>" }),
 	page("user", func(s *pathSite) (string, string) { return "/user?name=" + s.reader, s.backend.Server }),
 	page("trace", func(s *pathSite) (string, string) { return "/trace?id=" + s.traced(), s.collector }),
 	page("quotas", func(*pathSite) (string, string) { return "/quotas", "Quota" }),
 	page("sessions", func(*pathSite) (string, string) { return "/sessions", "Sessions" }),
 	page("jobs", func(*pathSite) (string, string) { return "/jobs", "Jobs" }),
-	page("events", func(s *pathSite) (string, string) { return "/events", s.backend.Server }),
+	page("events", func(*pathSite) (string, string) { return "/events?q=be1.rig.test", "is protected" }),
 
 	{name: "move", title: "A user with 300 messages moves to the pair; Cyrus alone is XFER", writes: true, rounds: 3, sides: moveSides, run: moveUser},
 	{name: "switchover", title: "Longest wait of a delivery during a switchover", rounds: 2, sides: murderAlone, run: switchPair},
@@ -78,6 +78,7 @@ func largerMap(s *pathSite) []side {
 				s.check(err)
 			}
 		}
+		s.check(c.Logout(s.Context())) // or the last record would count as unconfirmed
 	})
 	return murderAlone(s)
 }
@@ -127,7 +128,7 @@ func page(name string, ask func(*pathSite) (path, want string)) path {
 func (s *pathSite) timeOutput(round int, want string, get func() string) time.Duration {
 	var output string
 	if round == 0 {
-		wait.Until(s, time.Minute, want, func() bool { return strings.Contains(get(), want) })
+		wait.Until(s, 20*time.Second, want, func() bool { return strings.Contains(get(), want) })
 	}
 
 	took := timed(func() { output = get() })
