@@ -154,3 +154,5 @@ func (m stillMap) Changes(ctx context.Context, _ uint64) ([]mbox.Change, uint64,
 func (m stillMap) Write(context.Context, []mbox.Write) ([]mbox.Verdict, error) {
 	return nil, mbox.ErrUnavailable
 }
+
+func shutIMAP(c *imapline.Conn) { c.Close() }

@@ -22,11 +22,11 @@ func BenchmarkLMTPBaseline(b *testing.B) {
 
 	programs := harness.Release{Commit: commit}.Programs(b)
 	w := start(b)
-	w.cluster.Use("f3", programs)
-	if err := w.cluster.Stop("f3"); err != nil {
+	w.cluster.Use("f2", programs)
+	if err := w.cluster.Stop("f2"); err != nil {
 		b.Fatal(err)
 	}
-	if err := w.cluster.Start("f3"); err != nil {
+	if err := w.cluster.Start("f2"); err != nil {
 		b.Fatal(err)
 	}
 
@@ -44,7 +44,7 @@ func BenchmarkLMTPTrace(b *testing.B) {
 	}
 	configure := func(text string) {
 		err := os.WriteFile(file, []byte(text), 0o600)
-		for _, id := range []string{"f1", "f3"} { // both, so that they are equally warm
+		for _, id := range []string{"f1", "f2"} { // both, so that they are equally warm
 			err = errors.Join(err, w.cluster.Stop(id), w.cluster.Start(id))
 		}
 		if err != nil {
@@ -56,14 +56,14 @@ func BenchmarkLMTPTrace(b *testing.B) {
 	defer configure(string(original))
 	compareDeliveries(b, w, "on/off")
 
-	for id, want := range map[string]bool{"f1": true, "f3": false} {
+	for id, want := range map[string]bool{"f1": true, "f2": false} {
 		if files, _ := os.ReadDir(filepath.Join(w.cluster.Dir, id, "data", "trace")); len(files) > 0 != want {
 			b.Errorf("%s has %d trace files", id, len(files))
 		}
 	}
 }
 
-// compareDeliveries reports the rate through f1, divided by that through f3.
+// compareDeliveries reports the rate through f1, divided by that through f2.
 func compareDeliveries(b *testing.B, w *world, unit string) {
 	const received = "Received: from a (a [192.0.2.1])\r\n\tby mx (Postfix) with ESMTP id 4F2A1C0E7B; "
 	op := operation[*lmtpline.Conn]{conns: 8, open: lmtpline.Dial, do: func(conn *lmtpline.Conn, _ target) error {
@@ -74,14 +74,14 @@ func compareDeliveries(b *testing.B, w *world, unit string) {
 	var ratios []float64
 	for b.Loop() {
 		rates := map[string]float64{}
-		for _, id := range []string{"f3", "f1", "f1", "f3"} { // the backend slows down as the mailbox grows
+		for _, id := range []string{"f2", "f1", "f1", "f2"} { // the backend slows down as the mailbox grows
 			s, err := measureFor(target{name: id, addr: w.cluster.Addr(id, "lmtp"), pid: w.cluster.PID(id)}, op, span)
 			if err != nil {
 				b.Fatal(err)
 			}
 			rates[id] += s.rate
 		}
-		ratios = append(ratios, rates["f1"]/rates["f3"])
+		ratios = append(ratios, rates["f1"]/rates["f2"])
 	}
 
 	slices.Sort(ratios)

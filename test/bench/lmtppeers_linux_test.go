@@ -18,7 +18,7 @@ import (
 // What of a backend's rate of deliveries of 2 kB is left through the frontend, for one recipient, for
 // two on one backend, and for two on two (for which the backend's own rate with two is the comparison)?
 // And what do others leave of it: haproxy, which passes octets to one backend, Cyrus's own frontend, and
-// Dovecot's proxy? All take turns, as in BenchmarkIMAPPeers, because a backend grows slower as its mailboxes grow.
+// Dovecot's proxy? All take turns, because a backend grows slower as its mailboxes grow.
 func BenchmarkLMTP(b *testing.B) {
 	w := start(b)
 	direct := target{name: "direct", addr: w.backendLMTP(0)}

@@ -26,9 +26,9 @@ const stubEnv = "MURDER_BENCH_STUB"
 func startStub(addr string) (*exec.Cmd, error) { return startOwn(stubEnv, addr) }
 
 // startOwn starts this program again, as what env makes of it, listening at addr.
-func startOwn(env, addr string, more ...string) (*exec.Cmd, error) {
+func startOwn(env, addr string) (*exec.Cmd, error) {
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), env+"="+strings.Join(append([]string{addr}, more...), " "))
+	cmd.Env = append(os.Environ(), env+"="+addr)
 	cmd.Stderr = os.Stderr
 	input, err := cmd.StdinPipe() // which ends with us
 	if err != nil {

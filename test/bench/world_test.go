@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"encoding/base64"
 	"fmt"
 	"os"
 	"os/exec"
@@ -48,9 +47,6 @@ func TestMain(m *testing.M) {
 	if addr := os.Getenv(echoEnv); addr != "" {
 		beOwn(addr, serveEcho)
 	}
-	if where := os.Getenv(relayEnv); where != "" {
-		beRelay(where)
-	}
 	code := m.Run()
 	if shared.world != nil {
 		for i := len(shared.close) - 1; i >= 0; i-- {
@@ -73,11 +69,7 @@ func start(b *testing.B) *world {
 func newWorld() (w *world, err error) {
 	w = &world{}
 	var net *loopback.Net
-	// The second frontend does for a session no more than others do: the user's own password is good enough, and the
-	// backend is not told where he comes from.
-	// To the third every user comes for the first time.
-	options := harness.Options{Frontends: 3, Args: []string{"--set", "f2/users.file=", "--set", "f2/users.passthrough=true", "--set", "f2/imap.hide_origin=true",
-		"--set", "f3/imap.warm_for=0s"}}
+	options := harness.Options{Frontends: 2}
 	for i := range users {
 		options.Args = append(options.Args, "--user", fmt.Sprintf("u%d:%s", i+1, password))
 	}
@@ -203,24 +195,6 @@ type target struct {
 	pid        int     // of its first process, 0 if unknown
 	behind     int     // the same of the backend behind it
 	idle       float64 // what it uses of a processor when there is nothing to do
-	proxy      string  // who signs on there for the users, as a frontend does; "" for themselves
-}
-
-// signOn begins an IMAP session of a user.
-func (t target) signOn(user string) (*imapline.Conn, error) {
-	if t.proxy == "" {
-		return imapline.Login(t.addr, user, password)
-	}
-	c, err := imapline.Dial(t.addr)
-	if err != nil {
-		return nil, err
-	}
-	plain := user + "\x00" + t.proxy + "\x00" + password
-	if _, err := c.OK("AUTHENTICATE PLAIN %s", base64.StdEncoding.EncodeToString([]byte(plain))); err != nil {
-		c.Close()
-		return nil, err
-	}
-	return c, nil
 }
 
 // mupdateServers are a coordinator, a frontend, and Cyrus's own master.

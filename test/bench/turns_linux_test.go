@@ -9,12 +9,9 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"testing"
 	"time"
 
-	"murder/test/cyrus"
 	"murder/test/kit/imapline"
-	"murder/test/kit/loopback"
 )
 
 // operation is something that users do all day, on a connection that is kept, or (session) on a new one
@@ -28,64 +25,6 @@ type operation[C io.Closer] struct {
 }
 
 type imapOperation = operation[*imapline.Conn]
-
-const (
-	bulkMessages, bulkSize = 200, 100 << 10
-	pipelined              = 50 // commands in one piece
-)
-
-func operations() (list []imapOperation) {
-	inbox := func(user, mailbox string) func(string) (*imapline.Conn, error) {
-		return func(addr string) (*imapline.Conn, error) {
-			c, err := imapline.Login(addr, user, password)
-			if err == nil {
-				_, err = c.OK("SELECT %s", mailbox)
-			}
-			return c, err
-		}
-	}
-	// Each client is another user, who comes back at once: that is what web mail does for him.
-	session := func(clients int) func(*imapline.Conn, target) error {
-		away := make(chan string, clients)
-		for i := range clients {
-			away <- fmt.Sprint("u", i*backends+1)
-		}
-		return func(_ *imapline.Conn, t target) error {
-			user := <-away
-			defer func() { away <- user }()
-			c, err := t.signOn(user)
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			if _, err = c.OK("SELECT INBOX"); err == nil {
-				_, err = c.OK("LOGOUT")
-			}
-			return err
-		}
-	}
-	one := func(format string, args ...any) func(*imapline.Conn, target) error {
-		return func(c *imapline.Conn, _ target) error {
-			_, err := c.OK(format, args...)
-			return err
-		}
-	}
-	many := func(command string) func(*imapline.Conn, target) error {
-		return func(c *imapline.Conn, _ target) error { return c.Pipeline(pipelined, command) }
-	}
-	m := message()
-	for _, conns := range []int{1, 8} {
-		list = append(list,
-			imapOperation{name: "login+select+logout", conns: conns, do: session(conns)},
-			imapOperation{name: "NOOP", conns: conns, open: inbox("u1", "INBOX"), do: one("NOOP")},
-			imapOperation{name: "FETCH 2 kB", conns: conns, open: inbox("u1", "INBOX"), do: one("FETCH 1 BODY.PEEK[]")},
-			imapOperation{name: "50 NOOP at once", conns: conns, open: inbox("u1", "INBOX"), do: many("NOOP")},
-			imapOperation{name: "50 FETCH at once", conns: conns, open: inbox("u1", "INBOX"), do: many("FETCH 1 (UID FLAGS)")},
-			imapOperation{name: "APPEND 2 kB", conns: conns, open: inbox("u3", "INBOX"), do: one("APPEND INBOX {%d+}\r\n%s", len(m), m)})
-	}
-	return append(list, imapOperation{name: "FETCH 20 MB", conns: 1, size: bulkMessages * bulkSize,
-		open: inbox("u1", "INBOX.bulk"), do: func(c *imapline.Conn, _ target) error { return c.Drain("FETCH 1:* BODY.PEEK[]") }})
-}
 
 // sample is what one target did in one round.
 type sample struct {
@@ -159,61 +98,6 @@ func number(name string, otherwise int) int {
 	return otherwise
 }
 
-// How does the frontend compare with what a site could use instead, in front of the same Cyrus backend,
-// in the same run? For each operation all targets take turns, MURDER_BENCH_ROUNDS times for
-// MURDER_BENCH_MS milliseconds each; a ratio is that to the mean of direct in the same round, and
-// the table has the median and the range. A relay shows what a Go program pays that only copies octets. Lines begin
-// with "#".
-func BenchmarkIMAPPeers(b *testing.B) {
-	w := start(b)
-	if w.rig == nil {
-		b.Skip("needs real Cyrus")
-	}
-	n, err := loopback.Claim()
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer n.Release()
-	direct := target{name: "direct", addr: w.backendIMAP(0)}
-	targets := []target{direct, {name: "direct-as-proxy", addr: direct.addr, proxy: "murder"}, {name: "ours", addr: w.cluster.Addr("f1", "imap"), pid: w.cluster.PID("f1")},
-		{name: "ours-first", addr: w.cluster.Addr("f3", "imap"), pid: w.cluster.PID("f3")},
-		{name: "ours-passthrough", addr: w.cluster.Addr("f2", "imap"), pid: w.cluster.PID("f2")}}
-	others, stop, err := runPeers(imapPeers, direct.addr, "* OK", func(i int) string { return n.Host(10 + i) })
-	defer stop()
-	if err != nil {
-		b.Fatal(err)
-	}
-	relay, stopRelay, err := startRelay(n.Host(9)+":1143", direct.addr)
-	defer stopRelay()
-	if err != nil {
-		b.Fatal(err)
-	}
-	targets = append(append(targets, others...), relay)
-	fe := w.rig.Node("fe1")
-	if !fe.Running() {
-		if err := fe.Start(); err != nil {
-			b.Fatal(err)
-		}
-		defer fe.Stop() // it follows the map, which others measure
-	}
-	targets = append(targets, target{name: "cyrus-fe", addr: fe.Addr(cyrus.IMAPPort), pid: fe.PID()})
-	for i := range targets {
-		targets[i].behind = w.rig.Backends()[0].PID()
-	}
-	if err := w.fillBulk(); err != nil {
-		b.Fatal(err)
-	}
-	measureIdle(targets)
-	rounds, span := number("MURDER_BENCH_ROUNDS", 3), time.Duration(number("MURDER_BENCH_MS", 1000))*time.Millisecond
-	fmt.Printf("# %d rounds of %v for each, %s; ours is process %d\n", rounds, span, load1(), targets[2].pid)
-	for b.Loop() {
-		for _, op := range operations() {
-			comparison(op, targets, rounds, span).print(op.title(), op.size, targets)
-		}
-	}
-	fmt.Printf("# %s at the end\n", load1())
-}
-
 // wanted reports whether a name is among the words of a variable of the environment, which are separated by
 // commas; without it all are.
 func wanted(variable, name string) bool {
@@ -224,6 +108,7 @@ func wanted(variable, name string) bool {
 // results are the samples of each target by name; a target that failed has none.
 type results map[string][]sample
 
+// comparison lets the targets take turns at an operation. The first is named direct, and also ends each round.
 func comparison[C io.Closer](op operation[C], targets []target, rounds int, span time.Duration) results {
 	all := results{}
 	if !wanted("MURDER_BENCH_OPS", op.name) {
@@ -284,24 +169,4 @@ func (r results) print(what string, size int64, targets []target) {
 		fmt.Printf("# %-24s %-15s %10s  p50 %.2f ms, p99 %.1f ms  %.2f of direct (%.2f-%.2f)  cpu %.3f ms, backend %.3f ms\n", what, t.name, rate, p50, p99,
 			ratios[len(ratios)/2], ratios[0], ratios[len(ratios)-1], middle(func(s sample) float64 { return float64(s.cpu.Microseconds()) / 1000 }), middle(behind))
 	}
-}
-
-// fillBulk gives u1 a folder of 20 MB.
-func (w *world) fillBulk() error {
-	c, err := imapline.Login(w.backendIMAP(0), "u1", password)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	if _, err := c.OK("CREATE INBOX.bulk"); err != nil {
-		return err
-	}
-	head := "From: a@example.org\r\nSubject: bulk\r\n\r\n"
-	body := head + strings.Repeat(strings.Repeat("x", 76)+"\r\n", (bulkSize-len(head))/78)
-	for range bulkMessages {
-		if err := c.Append("INBOX.bulk", body); err != nil {
-			return err
-		}
-	}
-	return nil
 }
