@@ -30,12 +30,13 @@ type report struct {
 	status, ids map[mbox.Extern][]byte // whole lines; see splitID
 }
 
-// forwardable reports whether a pattern is a prefix and one wildcard.
+// forwardable reports whether a pattern is a prefix and "*".
 //
-// Cyrus: a pattern becomes a regular expression, in which "{" and "|" are not escaped (lib/glob.c, glob_init).
+// Cyrus: a pattern becomes a regular expression, in which "{" and "|" are not escaped (lib/glob.c, glob_init). For "%", 3.2 and
+// 3.4 can list a parent a second time, with its child's status (imapd.c, list_cb and perform_output).
 func forwardable(pattern string) bool {
-	prefix := strings.TrimRight(pattern, "*%")
-	return len(prefix) == len(pattern)-1 && !strings.ContainsAny(prefix, "*%{|")
+	prefix, ok := strings.CutSuffix(pattern, "*")
+	return ok && !strings.ContainsAny(prefix, "*%{|")
 }
 
 // requestReports sends LIST to the backends of the waiting lines, once each, as soon as it is the faster way.
@@ -65,7 +66,8 @@ func (o *lister) requestReports() {
 func (o *lister) listPays(e mbox.Entry) bool {
 	s, server := o.s, e.Location.Server()
 	if o.l.onlySub {
-		return s.isHome(server) // no other backend has the subscriptions
+		// No other backend has the subscriptions. With IMAP4rev2, listing them can crash Cyrus (see subscriptionsAside).
+		return s.isHome(server) && s.enabled&imap4rev2 == 0
 	}
 	scansAnyway := o.l.forward == "*" && s.view.Owns(e.Name) && (o.l.use || s.cfg.SpecialUse) && !s.special.current(e)
 	return scansAnyway || o.counts[server]*scannedPerStatus >= o.sizes[server]

@@ -58,7 +58,7 @@ func TestListStatusIsOneCommand(t *testing.T) {
 	const options = " RETURN (SPECIAL-USE STATUS (MESSAGES))"
 	for command, want := range map[string]string{
 		listStatus:                            `LIST "" "*"` + options,
-		`LIST f % RETURN (STATUS (MESSAGES))`: `LIST "" "f%"` + options,
+		`LIST f * RETURN (STATUS (MESSAGES))`: `LIST "" "f*"` + options,
 		`LIST (SUBSCRIBED) "" * RETURN (STATUS (MESSAGES))`: `LIST (SUBSCRIBED) "" "*"` + options,
 	} {
 		withFolders(t, 0, func(t *testing.T, _ *rig, b1 *stub, d *dialogue) {
@@ -107,6 +107,7 @@ func TestListStatusFallsBack(t *testing.T) {
 		}
 
 		d.do(`LIST "" "f{*" RETURN (STATUS (MESSAGES))`)
+		d.do(`LIST "" f% RETURN (STATUS (MESSAGES))`)
 		d.do(`LIST "" "*f*" RETURN (STATUS (MESSAGES))`)
 		if sent := b1.received("LIST"); len(sent) > 0 {
 			t.Errorf("sent %q", sent)
