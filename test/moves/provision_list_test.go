@@ -4,12 +4,16 @@ package moves
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
+	"murder/test/kit/safety"
 )
 
 func TestProvisioningOfAList(t *testing.T) {
@@ -50,4 +54,28 @@ func TestProvisioningOfAList(t *testing.T) {
 	s.ctl(t, "mailbox", "create", "c3", "--backend", "be1")
 	s.ctl(t, "mailbox", "remove-record", "user.c3", "--yes")
 	s.wantRefusal(t, "mailbox create c1 c2 c3 --backend be1", "stopped after 2 of 3", "already has user.c3")
+}
+
+// Without defaultpartition, each process that creates an inbox at a login seeds its unique IDs with the time.
+func TestAutocreatedInboxesGetTheirOwnIDs(t *testing.T) {
+	t.Parallel()
+	s := provisionSite{pairSite: startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true,
+		Conf: map[string][]string{"be1": {"autocreate_quota: 1024"}}})}
+	file := filepath.Join(s.be1.Dir(), "imapd.conf")
+	conf := must[[]byte](t)(os.ReadFile(file))
+	noError(t, os.WriteFile(file, regexp.MustCompile(`(?m)^defaultpartition:.*\n`).ReplaceAll(conf, nil), 0o644))
+	noError(t, s.be1.Restart())
+	addDataAgent(t, s.Cluster, s.be1)()
+	s.AwaitEqual(t)
+
+	s.ctl(t, "mailbox", "create", "a", "b", "c", "d", "e", "--backend", "be1")
+
+	owners := map[string]string{}
+	for user := range strings.FieldsSeq("a b c d e") {
+		_, id, _ := strings.Cut(s.as(t, s.be1, user, "STATUS INBOX (MAILBOXID)"), "MAILBOXID")
+		if other, taken := owners[id]; taken {
+			t.Errorf("%s%s and %s have the ID%s", safety.Violation, other, user, id)
+		}
+		owners[id] = user
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/admin/names"
@@ -12,6 +13,7 @@ import (
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrusconf/profile"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // CreateRequest describes a new user, shared mailbox or folder.
@@ -156,7 +158,7 @@ func (s *Service) createOn(ctx context.Context, d directory, server mbox.Server,
 	if err := removeUnusedQuota(ctx, d, c.Client, name); err != nil {
 		return nil, backendError(server, "removing the earlier quota of "+string(name), err)
 	}
-	if err := createMailbox(ctx, c, name, s.profileOf(ctx, c)); err != nil {
+	if err := s.createMailbox(ctx, c, name); err != nil {
 		return nil, err
 	}
 	if parent, _ := d.parentServer(name); parent != "" || !isShared(name) {
@@ -188,9 +190,10 @@ func (s *Service) closeShared(ctx context.Context, server mbox.Server, name mbox
 
 // createMailbox takes the shortcuts that the backend's options allow. Without them, it must try a login for each user, because
 // autocreate_users can exclude some (autocreate.c, autocreate_user).
-func createMailbox(ctx context.Context, c *conn, name mbox.Name, options profile.Profile) error {
+func (s *Service) createMailbox(ctx context.Context, c *conn, name mbox.Name) error {
+	options := s.profileOf(ctx, c)
 	if name.IsInbox() && options.Options["autocreate_quota"] != "-1" {
-		created, err := autocreate(ctx, c.Client, name)
+		created, err := s.autocreateInTurn(ctx, c.Client, name, options)
 		if created || err != nil {
 			return err
 		}
@@ -204,6 +207,22 @@ func createMailbox(ctx context.Context, c *conn, name mbox.Name, options profile
 		return changeError(c.Conn().Server, "creating", name, err)
 	}
 	return nil
+}
+
+// autocreateInTurn keeps inboxes from getting the same unique ID. Without defaultpartition, two processes that create their
+// first inbox in the same second would choose the same one (see cyrusadmin's uniqueid.go).
+func (s *Service) autocreateInTurn(ctx context.Context, c *cyrusadmin.Client, inbox mbox.Name, options profile.Profile) (bool, error) {
+	if options.DefaultPartition {
+		return autocreate(ctx, c, inbox)
+	}
+
+	s.autocreating.Lock()
+	defer s.autocreating.Unlock()
+	created, err := autocreate(ctx, c, inbox)
+	if known := len(options.Options) > 0; created && known {
+		sleep.For(ctx, time.Second)
+	}
+	return created, err
 }
 
 // autocreate logs in as a new user. Cyrus applies its autocreate options, such as the default folders, only if the inbox is

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -59,6 +60,8 @@ type Service struct {
 	turn  atomic.Uint64 // of placements
 	modes deleteModes
 	pool  pool
+
+	autocreating sync.Mutex // see autocreateInTurn
 
 	unexpunges atomic.Int32  // in progress
 	releasing  chan struct{} // held while a frontend's request is served
