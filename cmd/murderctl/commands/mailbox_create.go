@@ -131,7 +131,8 @@ func (c *ctl) createAll(cmd *cobra.Command, plan provision.CreatePlan) error {
 			awaited = len(created)
 			if err := c.awaitCreated(cmd, plan); err != nil {
 				c.planDone(cmd)
-				return fmt.Errorf("%w; after any failover, repeat the command with --skip-existing, and check the quotas", err)
+				err = fmt.Errorf("stopped after %d of %d; repeat the command with --skip-existing, and after a failover check the quotas: %w", len(created), total, err)
+				return errors.Join(err, c.show(cmd, created, quotaTable(created...)))
 			}
 		}
 		if time.Since(reported) > 2*time.Second {
