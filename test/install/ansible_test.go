@@ -76,9 +76,19 @@ func TestAnsibleEmptySite(t *testing.T) {
 	s.play(s.build, "-e 'murder_namespace_from= murder_tls_cert= murder_tls_key='")
 	s.hosts["c2"].succeeds(servedCertificate, "c2.example.org")
 
-	s.play(s.build)
+	s.play(s.build, "-e murder_maxchild=123")
 	s.hosts["c2"].succeeds(s.firstInbox, "; protected (prefer)", "No problems found")
+	s.hosts["be1r"].succeeds("cat /etc/cyrus.conf", "maxchild=123")
 	s.checkOldServer()
+
+	s.step("a backend keeps its configuration, but loses its disks and its replica", func() {
+		s.destroy("be1r")
+		backend := s.hosts["be1"]
+		backend.run("systemctl stop cyrus-imapd; rm -rf /var/lib/cyrus/* /var/spool/cyrus/*/*; cyrus makedirs")
+		invite := token.FindString(s.hosts["c2"].run("murderctl backend token be1.example.org"))
+		s.t.Log(backend.fails("murderctl backend join " + invite + " --mail-lost --yes")) // its last check misses the replica
+		backend.succeeds("cyrus cyr_deny -l", "mover")
+	})
 }
 
 // patchUnderLoad installs a newer package. The client tries the frontends in turn, as it would the addresses of one DNS name.
