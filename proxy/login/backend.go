@@ -244,7 +244,7 @@ func (s *Server) Open(ctx context.Context, server mbox.Server, authz string, sig
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Limits.Backend)
 	defer cancel()
 	b := &Backend{Conn: conn, set: s.cfg.Backends}
-	b.leg = leg{Conn: conn, stall: s.cfg.Limits.Write, last: new(atomic.Int64)}
+	b.leg = leg{Conn: conn, stall: s.cfg.Limits.Write, last: new(atomic.Int64), ack: conn.Acknowledge}
 	b.Reader.Reset(&b.leg)
 	deadline, _ := ctx.Deadline()
 	conn.SetReadDeadline(deadline)

@@ -21,10 +21,16 @@ type leg struct {
 	stall time.Duration
 	last  *atomic.Int64 // unix nanoseconds of the last octet of either side
 	idle  atomic.Int64  // a duration, 0 before relaying
+	// ack precedes each read from a backend. Cyrus leaves Nagle's algorithm on, so it would hold back what follows its TLS session
+	// tickets, and the end of each long response, for the 40 ms of a delayed ACK.
+	ack func()
 }
 
 // Read implements io.Reader.
 func (l *leg) Read(p []byte) (int, error) {
+	if l.ack != nil {
+		l.ack()
+	}
 	for {
 		idle := l.idle.Load()
 		if idle != 0 {
