@@ -105,11 +105,14 @@ func (r *relay) command(w *bufio.Writer, line []byte) error {
 	k, args := classify(string(line))
 	var lacking []string
 	if k == upload {
-		k, lacking = r.admit(), r.lacking(r.s.Ctx, r.b.Server())
+		k = r.admit()
+	}
+	if k == upload && imapwire.HasPrefixFold(line, "PUTSCRIPT") { // only that has a script, and each query costs the replica a process
+		lacking = r.lacking(r.s.Ctx, r.b.Server())
 	}
 	send := func(dst io.Writer) error { return r.copyCommand(dst, line, args, k.forwarded()) }
 
-	if k == upload && len(lacking) > 0 {
+	if len(lacking) > 0 {
 		var held heldCommand
 		if err := send(&held); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"murder/internal/mbox"
@@ -38,7 +39,11 @@ func TestUploadsWaitForTheReplica(t *testing.T) {
 
 func TestScriptsThatTheReplicaWouldRefuse(t *testing.T) {
 	m, ports := alices(t, scripts("fileinto regex", "alice", echo))
-	ports["be3"] = logintest.Backend(t, scripts("fileinto", "x", echo))
+	var queries atomic.Int32
+	ports["be3"] = logintest.Backend(t, func(p *logintest.Peer) {
+		queries.Add(1)
+		scripts("fileinto", "x", echo)(p)
+	})
 	_, dial := start(t, m, ports, func(c *Config) {
 		c.Uploads.Replication = new(logintest.Replica)
 		c.Replica = func(mbox.Server) mbox.Server { return "be3" }
@@ -51,5 +56,10 @@ func TestScriptsThatTheReplicaWouldRefuse(t *testing.T) {
 	p.Ask(fmt.Sprintf("NOOP\r\nputscript \"a\" {%d+}\r\n%s\r\nLISTSCRIPTS", len(long), long), `OK "NOOP"$`, refusal, `OK "LISTSCRIPTS"$`)
 	p.Ask(`PUTSCRIPT "a" "require \"regex\";"`, refusal)
 	p.Ask(`PUTSCRIPT "regex" "require \"fileinto\"; fileinto \"regex\";"`, `OK "PUTSCRIPT`)
+
+	before := queries.Load()
 	p.Ask(`SETACTIVE "regex"`, `OK "SETACTIVE`)
+	if queries.Load() != before {
+		t.Error("the replica was queried for a command without a script")
+	}
 }
