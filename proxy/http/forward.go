@@ -92,6 +92,7 @@ func (c *backendConn) Read(p []byte) (int, error) {
 	if err := c.SetDeadline(time.Now().Add(c.stall)); err != nil {
 		return 0, err
 	}
+	c.Acknowledge() // httpd writes a response in several parts
 	return c.Conn.Read(p)
 }
 
