@@ -196,9 +196,6 @@ func (s *session) answerList(l *listing) error {
 		return err
 	}
 	s.noteCondstore("STATUS", []byte(l.status))
-	if l.use {
-		s.special.forget() // another session may have changed them
-	}
 	if l.onlySub {
 		for _, item := range s.subscribed(l, out.subs) {
 			out.add(item)

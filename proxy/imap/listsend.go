@@ -29,6 +29,8 @@ type lister struct {
 	refusal error
 	// usesFailed lists the sources whose special uses come from the cache, if the client has not asked for them.
 	usesFailed []useSource
+	// usesRenewed is set at the user's first own folder. Listings without one keep the cache.
+	usesRenewed bool
 
 	reports map[mbox.Server]*report // see liststatus.go
 	counts  map[mbox.Server]int     // mailboxes listed before a report
@@ -36,6 +38,11 @@ type lister struct {
 }
 
 func (o *lister) add(item listed) bool {
+	if o.l.use && !o.usesRenewed && o.s.view.Owns(item.entry.Name) {
+		o.s.special.forget() // another session may have changed them
+		o.usesRenewed = true
+	}
+
 	o.wait, o.unproven = append(o.wait, item), nil
 	if len(o.wait) == batch {
 		o.send()

@@ -143,3 +143,20 @@ func TestListStatusOvertakenByMove(t *testing.T) {
 		})
 	}
 }
+
+// Thunderbird sends these commands at its start.
+func TestListingOfOthersKeepsSpecialUses(t *testing.T) {
+	withFolders(t, 0, func(t *testing.T, _ *rig, b1 *stub, d *dialogue) {
+		d.do(`LIST "" * RETURN (SPECIAL-USE)`)
+		d.do(`LIST (SUBSCRIBED) "" "Other Users/*" RETURN (SPECIAL-USE)`)
+		d.do(`LIST "" INBOX`)
+		if sent := b1.received("LIST"); len(sent) != 1 {
+			t.Errorf("sent %q", sent)
+		}
+
+		d.do(`LIST "" INBOX RETURN (SPECIAL-USE)`)
+		if sent := b1.received("LIST"); len(sent) != 1 {
+			t.Errorf("for an explicit request: sent %q", sent)
+		}
+	})
+}
