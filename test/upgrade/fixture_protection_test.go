@@ -106,7 +106,7 @@ func checkTrace(t *testing.T, dir string) {
 		recent.Refusals:   {To: "unknown", Code: 550},
 	} {
 		var got []recent.Delivery
-		log.Scan(t.Context(), kind, recent.Period{}, func(d *recent.Delivery) bool {
+		log.Scan(t.Context(), kind, recent.Query{}, func(d *recent.Delivery) bool {
 			kept := d.Clone()
 			got = append(got, recent.Delivery{To: kept.To, Code: kept.Code, MessageID: kept.MessageID, Backend: kept.Backend})
 			return true
