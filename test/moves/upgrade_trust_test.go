@@ -70,7 +70,7 @@ func TestUpgradeNamesChangedDefaults(t *testing.T) {
 	}
 	s.AwaitEqual(t)
 	plan := must[[]byte](t)(s.command(t, "cluster", "upgrade", "--plan").CombinedOutput())
-	wantText(t, string(plan), "in cyradm: notices\n")
+	wantText(t, string(plan), "mailbox unshare NAME anyone\" on an upgraded coordinator: notices\n")
 
 	must[string](t)(s.checkConfig(t, "f2"))
 	must[string](t)(s.transport("jane@partner.example"))
