@@ -159,7 +159,7 @@ func everyTick(interval time.Duration, step func(n int)) (stop func()) {
 	return sync.OnceFunc(func() { close(stopped); running.Wait() })
 }
 
-// modelMTA has the 20 sessions of deploy/postfix, and one queue in order of arrival. It does not retry.
+// modelMTA has the 120 sessions of deploy/postfix, and one queue in order of arrival. It does not retry.
 type modelMTA struct {
 	t     testing.TB
 	queue chan queuedMail
@@ -181,7 +181,7 @@ func (s bulkSite) startMTA(t testing.TB) *modelMTA {
 	m := &modelMTA{t: t, queue: make(chan queuedMail, 10_000), longest: map[string]time.Duration{}, deferred: map[string]int{}}
 	var sessions sync.WaitGroup
 	t.Cleanup(func() { close(m.queue); sessions.Wait() })
-	for range 20 {
+	for range 120 {
 		c := must[*lmtpline.Conn](t)(lmtpline.Dial(s.Addr("f1", "lmtp")))
 		sessions.Go(func() {
 			defer c.Close()
