@@ -249,6 +249,9 @@ func (s *pathSite) wantCount(at side, text, part string, count int) {
 	}
 }
 
+const davEvent = "BEGIN:VCALENDAR\r\nVERSION:2.0\r\nPRODID:-//murder//bench//EN\r\nBEGIN:VEVENT\r\nUID:event%d\r\n" +
+	"DTSTAMP:20240101T090000Z\r\nDTSTART:20400101T100000Z\r\nDURATION:PT1H\r\nSUMMARY:bench\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n"
+
 func (s *pathSite) events() int { return max(20, s.sized(50)) }
 
 func (s *pathSite) calendar() string { return "/dav/calendars/user/" + s.reader + "/Default/" }

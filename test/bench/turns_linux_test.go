@@ -31,7 +31,6 @@ type sample struct {
 	rate     float64 // operations a second
 	p50, p99 time.Duration
 	cpu      time.Duration // of the target's processes, for each operation
-	behind   time.Duration // of the backend's
 }
 
 // measureFor runs an operation on a target for a while.
@@ -48,7 +47,7 @@ func measureFor[C io.Closer](t target, op operation[C], span time.Duration) (s s
 	times := make([][]time.Duration, op.conns)
 	var failed atomic.Value
 	var wg sync.WaitGroup
-	used, behind, began := cpuOf(t.pid), cpuOf(t.behind), time.Now()
+	used, began := cpuOf(t.pid), time.Now()
 	for i, c := range conns {
 		wg.Go(func() {
 			for time.Since(began) < span && failed.Load() == nil {
@@ -63,14 +62,13 @@ func measureFor[C io.Closer](t target, op operation[C], span time.Duration) (s s
 	}
 	wg.Wait()
 	took := time.Since(began)
-	behind = cpuOf(t.behind) - behind
 	used = cpuOf(t.pid) - used - time.Duration(t.idle*float64(took))
 	if err, ok := failed.Load().(error); ok {
 		return s, err
 	}
 	all := slices.Sorted(slices.Values(slices.Concat(times...)))
 	n := len(all)
-	return sample{rate: float64(n) / took.Seconds(), p50: all[n/2], p99: all[n*99/100], cpu: used / time.Duration(n), behind: behind / time.Duration(n)}, nil
+	return sample{rate: float64(n) / took.Seconds(), p50: all[n/2], p99: all[n*99/100], cpu: used / time.Duration(n)}, nil
 }
 
 // measureIdle finds out what targets use of a processor when nobody asks them anything, as a share of one:
@@ -154,11 +152,10 @@ func (r results) print(what string, size int64, targets []target) {
 		if size > 0 {
 			rate = fmt.Sprintf("%.0f MB/s", middle(func(s sample) float64 { return s.rate * float64(size) / 1e6 }))
 		}
-		behind := func(s sample) float64 { return float64(s.behind.Microseconds()) / 1000 }
 		p50 := middle(func(s sample) float64 { return float64(s.p50.Microseconds()) / 1000 })
 		p99 := middle(func(s sample) float64 { return float64(s.p99.Microseconds()) / 1000 })
 		if t.name == "direct" {
-			fmt.Printf("# %-24s %-15s %10s  p50 %.2f ms, p99 %.1f ms  backend %.3f ms\n", what, t.name, rate, p50, p99, middle(behind))
+			fmt.Printf("# %-24s %-15s %10s  p50 %.2f ms, p99 %.1f ms\n", what, t.name, rate, p50, p99)
 			continue
 		}
 		ratios := make([]float64, len(samples))
@@ -166,7 +163,7 @@ func (r results) print(what string, size int64, targets []target) {
 			ratios[i] = s.rate / ((base[2*i].rate + base[2*i+1].rate) / 2)
 		}
 		slices.Sort(ratios)
-		fmt.Printf("# %-24s %-15s %10s  p50 %.2f ms, p99 %.1f ms  %.2f of direct (%.2f-%.2f)  cpu %.3f ms, backend %.3f ms\n", what, t.name, rate, p50, p99,
-			ratios[len(ratios)/2], ratios[0], ratios[len(ratios)-1], middle(func(s sample) float64 { return float64(s.cpu.Microseconds()) / 1000 }), middle(behind))
+		fmt.Printf("# %-24s %-15s %10s  p50 %.2f ms, p99 %.1f ms  %.2f of direct (%.2f-%.2f)  cpu %.3f ms\n", what, t.name, rate, p50, p99,
+			ratios[len(ratios)/2], ratios[0], ratios[len(ratios)-1], middle(func(s sample) float64 { return float64(s.cpu.Microseconds()) / 1000 }))
 	}
 }

@@ -101,8 +101,7 @@ func newWorld() (w *world, err error) {
 		for i := range users {
 			names = append(names, fmt.Sprint("u", i+1))
 		}
-		w.rig, err = cyrus.New(cyrus.Options{Net: net, Users: names, Master: true, Backends: backends, Frontends: 1, Mupdate: w.cluster.Addr("c1", "mupdate"),
-			FrontendMupdate: w.cluster.Addr("f1", "mupdate"), Conf: map[string][]string{"fe1": {"force_sasl_client_mech: PLAIN"}}})
+		w.rig, err = cyrus.New(cyrus.Options{Net: net, Users: names, Master: true, Backends: backends, Mupdate: w.cluster.Addr("c1", "mupdate")})
 		if err != nil {
 			return w, err
 		}
@@ -110,7 +109,7 @@ func newWorld() (w *world, err error) {
 		if err = w.runInMemory(); err != nil {
 			return w, err
 		}
-		for _, n := range append(w.rig.Backends(), w.rig.Node("mupdate")) { // fe1 is started by those who ask for it
+		for _, n := range append(w.rig.Backends(), w.rig.Node("mupdate")) {
 			if err = n.Start(); err != nil {
 				return w, err
 			}
@@ -193,7 +192,6 @@ type target struct {
 	name, addr string
 	tls        string  // the same with TLS, "" for none
 	pid        int     // of its first process, 0 if unknown
-	behind     int     // the same of the backend behind it
 	idle       float64 // what it uses of a processor when there is nothing to do
 }
 
