@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/admin/names"
 	"murder/cluster/backends"
 	"murder/cluster/peer/outcome"
 	"murder/internal/cyrusadmin"
@@ -88,7 +87,8 @@ func (s *Service) createPlanned(ctx context.Context, d directory, req CreateRequ
 		return QuotaReport{}, err
 	}
 
-	report, err := s.Quota(ctx, QuotaRequest{Name: names.Argument(d.View, d.ns, name), Shared: req.Shared, Limit: req.Quota})
+	// Any spelling of the name could have become ambiguous, because others of the list are created concurrently.
+	report, err := s.quota(ctx, req.Quota, func(latest directory) (mbox.Entry, error) { return latest.exactly(name) })
 	if err != nil {
 		return QuotaReport{}, outcome.Refuse("%s was created on %s, but check its quota with %s: %v", name, server, d.suggest("mailbox quota", name), err)
 	}

@@ -46,6 +46,15 @@ func (d directory) find(typed string, shared bool) (mbox.Entry, error) {
 	return e, nil
 }
 
+// exactly is find for an internal name.
+func (d directory) exactly(name mbox.Name) (mbox.Entry, error) {
+	e, exists := d.Get(name)
+	if !exists {
+		return e, outcome.Refuse("%s is not in the map", name)
+	}
+	return e, nil
+}
+
 // suggest returns a command for a mailbox, in a spelling that is not refused as ambiguous.
 func (d directory) suggest(command string, name mbox.Name) string {
 	return admin.Suggest(command, names.Argument(d.View, d.ns, name))

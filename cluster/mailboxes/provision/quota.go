@@ -28,9 +28,14 @@ type QuotaReport struct {
 }
 
 // Quota sets the storage limit, if the request has one, and returns the quota as Cyrus then reports it.
-func (s *Service) Quota(ctx context.Context, req QuotaRequest) (_ QuotaReport, err error) {
-	set := req.Limit != ""
-	limit, err := ParseLimit(req.Limit)
+func (s *Service) Quota(ctx context.Context, req QuotaRequest) (QuotaReport, error) {
+	return s.quota(ctx, req.Limit, func(d directory) (mbox.Entry, error) { return d.find(req.Name, req.Shared) })
+}
+
+// quota is Quota for the mailbox that find returns from the latest map.
+func (s *Service) quota(ctx context.Context, typedLimit string, find func(directory) (mbox.Entry, error)) (_ QuotaReport, err error) {
+	set := typedLimit != ""
+	limit, err := ParseLimit(typedLimit)
 	if set && err != nil {
 		return QuotaReport{}, err
 	}
@@ -38,7 +43,7 @@ func (s *Service) Quota(ctx context.Context, req QuotaRequest) (_ QuotaReport, e
 	if err != nil {
 		return QuotaReport{}, err
 	}
-	root, err := d.find(req.Name, req.Shared)
+	root, err := find(d)
 	if err == nil && set {
 		admin.Describe(ctx, string(root.Name), "limit "+FormatKiB(limit))
 		_, err = d.tree(root)
