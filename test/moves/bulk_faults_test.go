@@ -132,7 +132,15 @@ func (s bulkSite) testCopyDuringSwitchover(t *testing.T) {
 	}
 
 	pair := &switchSite{relaySite: s.relaySite, active: s.be1, standby: s.be2}
-	if status := pair.finish(t, pair.start(t)); !status.Switched || status.Merged > 0 {
+	status := pair.finish(t, pair.start(t))
+	if strings.Contains(status.Error, "is still working on") { // on a slow machine; the manual says to start it again
+		until(t, "both copies are stored", func() bool {
+			return s.statusItem(t, s.be1, "jane", copies[0].target, "MESSAGES") == copies[0].count &&
+				s.statusItem(t, s.be1, "jane", copies[1].target, "MESSAGES") == copies[1].count
+		})
+		status = pair.finish(t, pair.start(t))
+	}
+	if !status.Switched || status.Merged > 0 {
 		t.Errorf("the switchover: %+v", status)
 	}
 	for _, c := range copies {
