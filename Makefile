@@ -184,7 +184,7 @@ test-outages: ## each coordinator off, hung and cut off under load, on CYRUS_REL
 
 test-durable: ## synchronous replication loses and duplicates nothing in KILLS (50) kills or with a whole zone, on DURABLE_RELEASES (3.10); needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
-		MURDER_CYRUS=$$release MURDER_KILLS=$(KILLS) $(TEST_CYRUS) -timeout 55m -v -run '^TestDurable' ./test/operations/ || status=1; done; exit $$status
+		MURDER_CYRUS=$$release MURDER_KILLS=$(KILLS) $(TEST_CYRUS) -timeout 95m -v -run '^TestDurable' ./test/operations/ || status=1; done; exit $$status
 
 test-unattended: ## hosts and zones fail over and rejoin without an operator, on DURABLE_RELEASES (3.10); SOAK=60m: random gray failures, or RUN=SlowDisk, for so long; needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \

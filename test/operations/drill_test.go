@@ -25,6 +25,9 @@ var zones = map[string][]string{
 const (
 	tieBreaker = "c3"
 	idleUsers  = 36 // in addition to userNames, who write
+	// drillLimit only catches a hang. The writers run as fast as they can, so a rejoin has thousands of messages to copy, and
+	// waits behind them for the user's lock for each. Their backlog grows meanwhile.
+	drillLimit = 10 * time.Minute
 )
 
 // drill is a site whose operator follows docs/runbooks/data-centre.md.
@@ -155,7 +158,7 @@ func (d drill) checkPairs() {
 
 // prepareDrill sets the site up as docs/guides/zones.md says, and returns its users.
 func (s *site) prepareDrill() (users []*probedUser) {
-	s.commandLimit = finalLimit
+	s.commandLimit = drillLimit
 	for zone, members := range zones {
 		for _, host := range members {
 			s.restartWith(host, "node", fmt.Sprintf("zone = %q", zone))

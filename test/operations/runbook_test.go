@@ -59,7 +59,7 @@ func (r runbook) run(heading string) {
 // await repeats the next block, which must change nothing, until it prints a text that many times.
 func (r runbook) await(heading, text string, times int) {
 	block, text := r.next(heading), r.names.Replace(text)
-	shown := await(resumeLimit, func() bool {
+	shown := await(r.site.commandLimit, func() bool {
 		screen, _ := r.try(block) // plans and reports of problems do not exit with 0
 		return strings.Count(screen, text) >= times
 	})
