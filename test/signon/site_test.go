@@ -167,7 +167,8 @@ func (s *site) protocols(t *testing.T) {
 // One password for each program: it is told apart in the log, opens what it is for, and ends by itself.
 func (s *site) appPasswords(t *testing.T) {
 	made := map[string]string{}
-	for label, args := range map[string][]string{"phone": nil, "laptop": {"--protocol", "imap"}, "old": nil} {
+	for _, label := range []string{"phone", "laptop", "old"} { // a file with the last one has all
+		args := map[string][]string{"laptop": {"--protocol", "imap"}}[label]
 		out, code := s.ctl("", append([]string{"user", "app-password", "add", "alice", "--label", label, "--file", s.apps, "-o", "plain"}, args...)...)
 		if made[label] = strings.TrimSpace(out); code != 0 {
 			t.Fatal(out)
