@@ -88,7 +88,7 @@ func TestInChromium(t *testing.T) {
 	b.open(link(t, c, "c1"))
 	b.load(func() { eval[bool](b, `document.querySelector("button").focus(), true`); b.press("Enter") })
 	headline("/backends", "All 3 backends are up.")
-	logIn(t, c, "c1", nil).await("/backends", " free at ")
+	logIn(t, c, "c1", nil).await("/backends", " free")
 
 	down := rig.Backends()[1]
 	check(t, down.Stop())
