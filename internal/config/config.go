@@ -29,7 +29,7 @@ const (
 
 // Config is the whole file.
 type Config struct {
-	Node        Node        `toml:"node" doc:"The node's identity and role. Reuse an id only after its earlier node has been [removed](membership.md)."`
+	Node        Node        `toml:"node" doc:"The node's identity and role. Reuse an id only after its earlier node has been [removed](../guides/nodes.md#reused-ids-and-addresses)."`
 	Cluster     Cluster     `toml:"cluster" doc:"The cluster port and Raft replication."`
 	Gossip      Gossip      `toml:"gossip" doc:"Failure detection and address discovery. Membership never depends on it."`
 	Admin       Admin       `toml:"admin" doc:"Where murderctl, health checks and metrics reach this node."`
@@ -200,7 +200,7 @@ type Backend struct {
 	CSync          int      `toml:"csync" doc:"Port of Cyrus's sync_server, which coordinators connect to on a replica. Default: 2005."`
 	Bind           string   `toml:"bind" doc:"Local address to connect from."`
 	TLS            string   `toml:"tls" doc:"starttls, implicit or none. Cyrus 3.8.6, 3.10.2, 3.12.1 and later offer STARTTLS only with allowstarttls: yes in imapd.conf."`
-	Verify         string   `toml:"verify" doc:"How the backend's certificate is verified: ca, name, pin or none. With ca, a certificate that a CA has issued must have the backend's name. See [backend certificates](certificates.md#which-backend-certificates-are-accepted)."`
+	Verify         string   `toml:"verify" doc:"How the backend's certificate is verified: ca, name, pin or none. With ca, a certificate that a CA has issued must have the backend's name. See [backend certificates](../guides/certificates.md#which-backend-certificates-are-accepted)."`
 	CAFile         string   `toml:"ca_file" doc:"CA certificates for verify = ca or name. Default: the system's."`
 	TLSName        string   `toml:"tls_name" doc:"Name expected in the certificate. Default: the host; with verify = ca also the servername."`
 	Pins           []string `toml:"pins" doc:"SHA-256 of public keys (SPKI) in hexadecimal, for verify = pin."`
