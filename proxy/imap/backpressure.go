@@ -35,8 +35,9 @@ type backpressure struct {
 	wrote   time.Time     // when the last of those ended
 }
 
-func (c *command) respondsUnlocked() bool {
-	verb := strings.TrimPrefix(c.name, "UID ")
+// respondsUnlocked takes a command's name, with or without its arguments.
+func respondsUnlocked(command string) bool {
+	verb, _, _ := strings.Cut(strings.TrimPrefix(command, "UID "), " ")
 	return verb == "FETCH" || verb == "STORE" || verb == "EXPUNGE"
 }
 

@@ -58,3 +58,21 @@ func TestSlowClientHoldsNoLock(t *testing.T) {
 		})
 	}
 }
+
+// The flags that others have changed can come in the response to the frontend's own FETCH, during which Cyrus holds no lock.
+func TestSnapshotClosesNoSlowClient(t *testing.T) {
+	attached(t, func(c *Config) { c.Limits.BackendReply = time.Hour }, func(t *testing.T, r *rig, d *dialogue) {
+		defer d.conn.Close()
+		line := "* 1 FETCH (FLAGS (" + strings.Repeat("k", 4000) + `))\n`
+		r.stubs["b1"].fail("FETCH", "LATER"+strings.Repeat(line, 300)+`TAG OK done\n`)
+		r.stubs["b1"].fail("NOOP", `* 1 EXISTS\nTAG OK done`)
+		d.do("NOOP")
+
+		time.Sleep(snapshotAfter + stubDelay + 2*maxLockedWait)
+		r.srv.CloseBlocking(func(mbox.Name) bool { return true })
+		synctest.Wait()
+		if sent := r.stubs["b1"].received("FETCH"); len(sent) != 1 || r.srv.SessionCount() != 1 {
+			t.Errorf("%d sessions after %q", r.srv.SessionCount(), sent)
+		}
+	})
+}

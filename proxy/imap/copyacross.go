@@ -232,7 +232,7 @@ func (t *transfer) fetchBodies() error {
 		}
 
 		fetch := &exchange{all: true, stream: t.body, take: func([]byte) bool { return false }} // with take, it outlasts its client
-		err := t.src.do(fetch, func(tag string) []byte { return []byte(tag + " UID FETCH " + formatSet(uids) + " (" + items + ")\r\n") })
+		err := t.src.run(fetch, "UID FETCH "+formatSet(uids)+" ("+items+")")
 		switch {
 		case err != nil:
 			return err
@@ -412,16 +412,13 @@ func (c *conn) expungeAll(set string) error {
 
 func (c *conn) expunge(set string) error {
 	for _, cmd := range []string{"UID STORE " + set + ` +FLAGS.SILENT (\Deleted)`, "UID EXPUNGE " + set} {
-		x := &exchange{all: true, removes: true, effect: changesMailbox, unlocked: true}
-		err := c.do(x, func(tag string) []byte { return []byte(tag + " " + cmd + "\r\n") })
+		x := &exchange{all: true, removes: true, effect: changesMailbox}
+		err := c.run(x, cmd)
 		if err != nil {
 			return fmt.Errorf("%w: %w", no("UNAVAILABLE", "The messages were copied, but the server of this mailbox was lost before they were removed here"), err)
 		}
 		if st, _, text := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
-			undo := &exchange{all: true}
-			_ = c.do(undo, func(tag string) []byte { // the command fails in any case
-				return []byte(tag + " UID STORE " + set + ` -FLAGS.SILENT (\Deleted)` + "\r\n")
-			})
+			_ = c.run(&exchange{all: true}, "UID STORE "+set+` -FLAGS.SILENT (\Deleted)`) // the command fails in any case
 			return no("CANNOT", "The messages were copied but not removed here: "+text)
 		}
 	}

@@ -114,7 +114,7 @@ func (s *session) sendGaps(uids string, uidNext uint32) error {
 
 // query runs a command in the selected mailbox. The client gets the untagged responses that take does not want.
 func (c *conn) query(command string, take func(line []byte) bool) error {
-	x := &exchange{all: true, take: take, unlocked: strings.HasPrefix(command, "UID FETCH ")}
+	x := &exchange{all: true, take: take}
 	if err := c.run(x, command); err != nil || x.succeeded() {
 		return err
 	}

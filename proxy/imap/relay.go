@@ -29,7 +29,7 @@ func (s *session) relay(c *command) error {
 		s.srv.metrics.command(c, st.String(), "")
 		b.count(st)
 	}}
-	x.effect, x.shares, x.unlocked = s.effectOf(c), c.sharesWait(), c.respondsUnlocked()
+	x.effect, x.shares, x.unlocked = s.effectOf(c), c.sharesWait(), respondsUnlocked(c.name)
 	if c.open {
 		x.more = make(chan struct{}, 1)
 	}

@@ -67,7 +67,7 @@ func (s *session) uidOf(fetch string) (uid uint32, err error) {
 		}
 		return m.uid != 0 && m.flags == "" // with flags it is news
 	}}
-	if err := s.sel.at.do(x, func(tag string) []byte { return []byte(tag + " " + fetch + "\r\n") }); err != nil {
+	if err := s.sel.at.run(x, fetch); err != nil {
 		return 0, err
 	}
 	if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK {

@@ -216,6 +216,7 @@ func (u *unannounced) count(c *conn) {
 
 // run is do for a command of our own.
 func (c *conn) run(x *exchange, command string) error {
+	x.unlocked = respondsUnlocked(command)
 	return c.do(x, func(tag string) []byte { return []byte(tag + " " + command + "\r\n") })
 }
 
