@@ -28,6 +28,9 @@ const (
 	holdLimit = 10 * time.Second
 	// syncLimit is how long the replica may take to catch up while users work.
 	syncLimit = 30 * time.Second
+	// reversedLimit is syncLimit right after the swap. All sessions then log in to the new server at once, and replication
+	// cannot start before the relay's own login has had its turn.
+	reversedLimit = 2 * time.Minute
 	// After maxFailures a switchover gives up. Lost workers count too, but cannot end it: that takes maxWorkers.
 	maxFailures = 3
 	maxWorkers  = 100
@@ -213,7 +216,7 @@ func (w *worker) awaitRelays(ctx context.Context) {
 func (w *worker) checkOldServer(ctx context.Context) (merged int, err error) {
 	w.markers = replication.Pair{Host: w.host, Admin: w.admin, Backend: w.To, Replica: w.From}
 	defer w.markers.Close()
-	if err := w.sync(ctx, syncLimit); err != nil {
+	if err := w.sync(ctx, reversedLimit); err != nil {
 		return 0, fmt.Errorf("replication to %s does not work yet: %w; the servers have swapped roles, so see murderctl doctor", w.From, err)
 	}
 	p, err := w.dial(ctx, w.To, w.From)
