@@ -25,9 +25,9 @@ var zones = map[string][]string{
 const (
 	tieBreaker = "c3"
 	idleUsers  = 36 // in addition to userNames, who write
-	// drillLimit only catches a hang. The writers run as fast as they can, so a rejoin has thousands of messages to copy, and
-	// waits behind them for the user's lock for each. Their backlog grows meanwhile.
-	drillLimit = 10 * time.Minute
+	// returnPause slows each user's 25 writers down during the return. At full speed they hold the user's lock all the time, and
+	// on two CPUs the return takes ten minutes. TestLanes has a user who outruns replication.
+	returnPause = 2 * time.Second
 )
 
 // drill is a site whose operator follows docs/runbooks/data-centre.md.
@@ -103,7 +103,7 @@ func (d drill) returnNorth() {
 	const rejoin, switchBack = "When the zone is back", "Move the users back"
 	const protected = "  protected (prefer)" // a whole column, unlike in "not protected"
 
-	meanwhile := d.startTraffic("f2", d.south)
+	meanwhile := d.startPaced("f2", d.south, returnPause)
 	defer meanwhile.abort()
 	d.repairHosts()
 	for _, n := range d.serversAmong(zones["north"]) {
@@ -116,7 +116,7 @@ func (d drill) returnNorth() {
 	d.book.run(rejoin) // f1 was lost too, and could not confirm that the pairs were protected
 
 	meanwhile.finish()
-	atNorth, atSouth := d.startTraffic("f1", d.north), d.startTraffic("f2", d.south)
+	atNorth, atSouth := d.startPaced("f1", d.north, returnPause), d.startPaced("f2", d.south, returnPause)
 	defer atNorth.abort()
 	defer atSouth.abort()
 	atNorth.awaitProgress()
@@ -158,7 +158,7 @@ func (d drill) checkPairs() {
 
 // prepareDrill sets the site up as docs/guides/zones.md says, and returns its users.
 func (s *site) prepareDrill() (users []*probedUser) {
-	s.commandLimit = drillLimit
+	s.commandLimit = finalLimit
 	for zone, members := range zones {
 		for _, host := range members {
 			s.restartWith(host, "node", fmt.Sprintf("zone = %q", zone))

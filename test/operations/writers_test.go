@@ -114,14 +114,20 @@ type traffic struct {
 	homes      map[string]string // the backends at the start, by user
 	writers    []*writer
 	imap, lmtp string
+	pause      time.Duration // the mean, after each message or object
 	stopping   atomic.Bool
 	disconnect context.CancelFunc
 	running    sync.WaitGroup
 }
 
+// startTraffic lets the writers store mail as fast as they can.
 func (s *site) startTraffic(frontend string, writers []*writer) *traffic {
+	return s.startPaced(frontend, writers, 0)
+}
+
+func (s *site) startPaced(frontend string, writers []*writer, pause time.Duration) *traffic {
 	ctx, cancel := context.WithCancel(context.Background())
-	tr := &traffic{site: s, frontend: frontend, homes: map[string]string{}, writers: writers,
+	tr := &traffic{site: s, frontend: frontend, homes: map[string]string{}, writers: writers, pause: pause,
 		imap: s.cluster.Addr(frontend, "imap"), lmtp: s.cluster.Addr(frontend, "lmtp"), disconnect: cancel}
 	records := s.records()
 	for _, user := range userNames {
@@ -211,6 +217,7 @@ func (tr *traffic) repeat(w *writer, write func() error) error {
 			return err
 		}
 		w.acknowledged.Add(1)
+		time.Sleep(rand.N(2*tr.pause + 1))
 	}
 	return nil
 }
