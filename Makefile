@@ -52,6 +52,7 @@ RELEASE_TESTS = $(call listed,test/releases/tests.txt)
 CYRUS_RELEASE ?= 3.10
 DURABLE_RELEASES ?= 3.10
 PAIR_RELEASES ?= 3.6 3.10
+INSTALL_TESTS = ^Test(Ansible|AnsibleFollows.*|FiveHostsByHand|Join.*|Leave)$$
 
 # What the tests with real Cyrus and real clients need from Debian.
 DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bin libsasl2-modules \
@@ -163,28 +164,30 @@ test-cyrus: missing-deps ## all tests against real Cyrus, MTAs, directories and 
 test-release: ## the core tests on CYRUS_RELEASE (3.10), which is unpacked at its first use; RUN=. for the whole suites; needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 30m -p 1 -run '$(or $(RUN),$(RELEASE_TESTS))' $(RELEASE_SUITES)
 
-test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, kills and outages on 3.6, all kept scripts, all installations on Debian 12 and 13; needs root, test-deps and Docker
-	@failed=; \
-	for release in 3.2 3.12; do MURDER_REQUIRE_CYRUS=1 $(MAKE) test-release CYRUS_RELEASE=$$release || failed="$$failed $$release"; done; \
-	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release $(CYRUS) || failed="$$failed mixed"; \
-	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-durable DURABLE_RELEASES='3.6 3.12' || failed="$$failed durable"; \
-	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-unattended DURABLE_RELEASES='3.6 3.12' || failed="$$failed unattended"; \
-	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-pairs PAIR_RELEASES=3.12 || failed="$$failed pairs"; \
-	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-outages CYRUS_RELEASE=3.6 || failed="$$failed outages"; \
-	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(MAKE) test-operations || failed="$$failed operations"; \
-	for debian in trixie bookworm; do MURDER_DEBIAN=$$debian $(MAKE) test-install RUN=. || failed="$$failed $$debian"; done; \
+# It repeats nothing of check-full, and gives other releases only the tests whose result depends on the release.
+test-releases: ## what check-full leaves out: other releases of Cyrus and Debian, more kept scripts and installations; needs root, test-deps and Docker
+	@failed=; export MURDER_REQUIRE_CYRUS=1; \
+	for release in 3.2 3.12; do $(MAKE) test-release CYRUS_RELEASE=$$release || failed="$$failed $$release"; done; \
+	MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release -skip '^($(UNTAGGED))$$' $(CYRUS) || failed="$$failed mixed"; \
+	$(MAKE) test-durable DURABLE_RELEASES='3.6 3.12' RUN=Kills KILLS=10 || failed="$$failed durable"; \
+	$(MAKE) test-unattended DURABLE_RELEASES=3.12 || failed="$$failed unattended"; \
+	$(MAKE) test-pairs PAIR_RELEASES=3.12 || failed="$$failed pairs"; \
+	$(MAKE) test-outages CYRUS_RELEASE=3.6 || failed="$$failed outages"; \
+	MURDER_RELEASES=1 $(MAKE) test-operations RUN='Scripts|FindsEarly' || failed="$$failed operations"; \
+	$(MAKE) test-install RUN=. SKIP='$(INSTALL_TESTS)' || failed="$$failed trixie"; \
+	MURDER_DEBIAN=bookworm $(MAKE) test-install || failed="$$failed bookworm"; \
 	[ -z "$$failed" ] || { echo "FAILED:$$failed"; exit 1; }
 
 test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics cyrus sim' $(SIM_FLAGS) -timeout 0 \
-		$(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$|^TestDurable|^TestUnattended|^TestSimulated|^TestFindsPlanted' ./test/operations/
+		$(if $(SOAK)$(SEED),-v -run '^TestSeeds$$',-run '$(RUN)') -skip '^TestOutages$$|^TestDurable|^TestUnattended|^TestSimulated|^TestFindsPlanted' ./test/operations/
 
 test-outages: ## each coordinator off, hung and cut off under load, on CYRUS_RELEASE (3.10); needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 25m -v -run '^TestOutages$$' ./test/operations/
 
 test-durable: ## synchronous replication loses and duplicates nothing in KILLS (50) kills or with a whole zone, on DURABLE_RELEASES (3.10); needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
-		MURDER_CYRUS=$$release MURDER_KILLS=$(KILLS) $(TEST_CYRUS) -timeout 95m -v -run '^TestDurable' ./test/operations/ || status=1; done; exit $$status
+		MURDER_CYRUS=$$release MURDER_KILLS=$(KILLS) $(TEST_CYRUS) -timeout 75m -v -run '^TestDurable$(RUN)' ./test/operations/ || status=1; done; exit $$status
 
 test-unattended: ## hosts and zones fail over and rejoin without an operator, on DURABLE_RELEASES (3.10); SOAK=60m: random gray failures, or RUN=SlowDisk, for so long; needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
@@ -234,7 +237,7 @@ lint-ansible: ## ansible-lint on deploy/ansible; as root on Debian, it installs 
 	cp -r '$(CURDIR)/deploy/ansible' cluster && cd cluster && ANSIBLE_COLLECTIONS_PATH=$$d LC_ALL=C.UTF-8 ansible-lint --strict
 
 test-install: lint-ansible ## installed as the pages say, on machines with systemd; RUN=. adds two data centres, a power cut and upgrades; needs root and Docker
-	$(TEST_CYRUS) -v -timeout $(if $(RUN),150m,55m) -run '$(or $(RUN),^Test(Ansible|AnsibleFollows.*|FiveHostsByHand|Join.*|Leave)$$)' ./test/install/
+	$(TEST_CYRUS) -v -timeout $(if $(RUN),150m,55m) -run '$(or $(RUN),$(INSTALL_TESTS))' -skip '$(SKIP)' ./test/install/
 
 test-chaos: ## real processes under faults, their histories checked for linearizability: a fixed set; root for networks and full disks; SOAK=60m: one storm for so long
 	@[ "$$(id -u)" = 0 ] || echo "Not root: no network is cut, and no disk is filled."

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"testing"
 
 	"murder/test/cyrus"
@@ -105,11 +106,17 @@ func TestScripts(t *testing.T) {
 	t.Parallel()
 	bin := programs(t)
 	files := scriptFiles(t, keptScripts...)
-	if os.Getenv("MURDER_SCRIPT") == "" && !beforeRelease() {
-		files = chosenByCommit(files, 10)
-	}
-	if os.Getenv("MURDER_SCRIPT") == "" {
+	switch {
+	case os.Getenv("MURDER_SCRIPT") != "":
+	case harness.IsLong():
 		files = append(files, scriptFiles(t, "testdata/backups")...)
+	case beforeRelease():
+		files = slices.DeleteFunc(files, func(file string) bool {
+			sc, _ := readScript(t, file)
+			return isFullySimulated(sc)
+		})
+	default:
+		files = append(chosenByCommit(files, 10), scriptFiles(t, "testdata/backups")...)
 	}
 
 	eachScript(t, files, func(t *testing.T, sc script, _ string) {
@@ -119,7 +126,13 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// beforeRelease reports whether to repeat on real Cyrus all that the simulation plays for each change.
+// isFullySimulated reports whether make test-sim has all options and checks of a script.
+func isFullySimulated(sc script) bool {
+	isSet := func(option string) bool { return !sc.config.is(option, options[option][0]) }
+	isCheckedOnlyOnCyrus := func(st step) bool { return st[0] == "begin-changes" || st[0] == "resend" }
+	return !slices.ContainsFunc(unmodelledOptions, isSet) && !slices.ContainsFunc(sc.steps, isCheckedOnlyOnCyrus)
+}
+
 func beforeRelease() bool { return harness.IsLong() || os.Getenv("MURDER_RELEASES") == "1" }
 
 // chosenByCommit returns a sample that is the same in each run on one commit.

@@ -115,16 +115,21 @@ func eachScript(t *testing.T, files []string, test func(t *testing.T, sc script,
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			t.Parallel()
-			text, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			sc, err := parseScript(string(text))
-			if err != nil {
-				t.Fatal(err)
-			}
-			first, _, _ := strings.Cut(string(text), "\n")
-			test(t, sc, strings.TrimPrefix(first, "# "))
+			sc, invariant := readScript(t, file)
+			test(t, sc, invariant)
 		})
 	}
+}
+
+func readScript(t *testing.T, file string) (sc script, invariant string) {
+	text, err := os.ReadFile(file)
+	if err == nil {
+		sc, err = parseScript(string(text))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	first, _, _ := strings.Cut(string(text), "\n")
+	return sc, strings.TrimPrefix(first, "# ")
 }
