@@ -17,12 +17,12 @@ import (
 
 func newRotateKeys(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rotate-keys", Short: "Replace the cluster CA and the gossip key", Args: cobra.NoArgs,
+		Use: "rotate-keys", Short: "Replace the cluster CA, the nodes' keys and the gossip key", Args: cobra.NoArgs,
 		Long: "The rotation has three steps and needs no downtime. All nodes trust the new CA (trust), get\n" +
-			"certificates from it (use), and stop trusting the old one (drop). Each step waits for every\n" +
-			"registered node.\n\n" +
-			"If the CA's key was exposed, first close every node's cluster and gossip ports to untrusted hosts.\n" +
-			"Otherwise a host with the old key can get the new one.\n\n" +
+			"new keys with certificates from it (use), and stop trusting the old one (drop). Each step waits\n" +
+			"for every registered node. Existing join tokens stop working.\n\n" +
+			"If a node's data directory was exposed, first remove that node with \"node remove\". Otherwise a\n" +
+			"copy of it can get the new keys too.\n\n" +
 			"If the rotation is interrupted, the cluster keeps working. Repeat the command to resume it. Run this\n" +
 			"on a coordinator.",
 		Example: "  murderctl cluster rotate-keys\n" +
