@@ -17,7 +17,7 @@ import (
 // probation is how long a new cluster with one voter can be claimed. It is limited because the evidence is not authenticated.
 const probation = 24 * time.Hour
 
-const secondClusterAdvice = `see "A second cluster" in docs/guides/automation.md`
+const secondClusterAdvice = `see "A second cluster" in docs/guides/ansible.md`
 
 const contactPoll = 50 * time.Millisecond
 

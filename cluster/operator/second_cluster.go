@@ -8,4 +8,4 @@ func inOtherCluster(m admin.NodeStatus) bool {
 }
 
 const secondClusterImpact = "If it was reinstalled and runs a second cluster, mail for users who are created through it bounces. " +
-	"Stop it, and see \"A second cluster\" in docs/guides/automation.md."
+	"Stop it, and see \"A second cluster\" in docs/guides/ansible.md."

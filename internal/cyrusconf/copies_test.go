@@ -32,10 +32,9 @@ func TestCopiesEqualTheSource(t *testing.T) {
 	changes := slices.DeleteFunc(agentless.Options(), func(o Option) bool { return slices.Contains(printed.Options(), o) })
 
 	for file, copies := range map[string][]string{
-		"docs/reference/backend-manual-setup.md": {RenderOptions(manual.Options()), RenderEntries(manual.Entries()), manual.PushScript()},
-		"docs/guides/backends.md":                {RenderOptions(Outgoing{SMTPHost: "mta.example.org"}.Options())},
-		"docs/reference/replication-manual-setup.md": {RenderOptions(printed.ReplicationOptions()), RenderEntries(printed.ReplicationEntries()),
-			RenderOptions(changes), agentless.Sysctl()},
+		"docs/reference/backend-manual-setup.md": {RenderOptions(manual.Options()), RenderEntries(manual.Entries()), manual.PushScript(),
+			RenderOptions(printed.ReplicationOptions()), RenderEntries(printed.ReplicationEntries()), RenderOptions(changes), agentless.Sysctl()},
+		"docs/guides/backends.md":             {RenderOptions(Outgoing{SMTPHost: "mta.example.org"}.Options())},
 		"deploy/compose/mail/backend":         {RenderOptions(site.Options()), RenderOptions(pair.ReplicationOptions())},
 		"deploy/compose/mail/cyrus.conf":      {RenderEntries(site.Entries())},
 		"deploy/compose/mail/cyrus-pair.conf": {RenderEntries(pair.Entries())},

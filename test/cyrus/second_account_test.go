@@ -12,7 +12,7 @@ import (
 	"murder/test/kit/imapline"
 )
 
-// docs/guides/passwords.md: the frontends change to a second account, after which the backends can drop the first.
+// docs/guides/backends.md#by-hand: the frontends change to a second account, after which the backends can drop the first.
 func TestFrontendsChangeAccount(t *testing.T) {
 	t.Parallel()
 	m := newDocumented(t, 1)

@@ -10,10 +10,12 @@ import (
 
 const manualSetup = "reference/backend-manual-setup.md"
 
-// conversionBlocks has the heading of each block that converts a backend of a site without agents. No test runs them.
+// conversionBlocks has the heading of each block that converts a backend of a site without agents, or that adds a replica.
+// No test runs them.
 var conversionBlocks = []string{
 	"Register its login", "Register its login", "Point Cyrus at the agent",
 	"If an agent may not write", "If an agent may write for all backends",
+	"Set up a replica manually", "Set up a replica manually",
 }
 
 // agentInstaller returns a function that installs an agent on a Cyrus server as the manual says.

@@ -54,8 +54,8 @@ func newAnsibleSite(t *testing.T, inventory string, hosts ...string) *ansibleSit
 	s.control.run("export LC_ALL=C.UTF-8\n" + strings.ReplaceAll(next(), "five-hosts", inventory))
 	s.control.run(next(), password)
 	s.build, s.firstInbox, s.patch = next(), next(), g.take(ansibleGuide, "Patch or upgrade every host")
-	s.passwords = g.take("guides/passwords.md", "With Ansible")
-	g.done(ansibleGuide)
+	s.passwords = g.take("guides/backends.md", "With Ansible")
+	g.done(ansibleGuide, "The script") // TestUnattendedScript runs that
 
 	s.setVariables("murder_frontend_secrets: {ldap: "+ldapPassword+"}", "murder_imapd_options: {popminpoll: 0, ldap_password: "+ldapPassword+"}")
 	return s

@@ -4,6 +4,7 @@ package install
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -23,7 +24,14 @@ func TestPatchByHand(t *testing.T) {
 	s.patchEveryHost(backend, replica)
 }
 
-// patchEveryHost follows guides/patching.md.
+// patchBlocks has the heading of each block in the upgrade guide that patchEveryHost runs.
+var patchBlocks = slices.Concat(
+	[]string{"Before you start", "Check the result"},
+	slices.Repeat([]string{"Patch a backend and its replica"}, 6),
+	slices.Repeat([]string{"Patch the coordinators", "Patch the frontends"}, 2),
+)
+
+// patchEveryHost follows "Patch every host without downtime" in guides/upgrade.md.
 func (s *joinSite) patchEveryHost(active, replica *machine) {
 	frontends := []*machine{s.frontend, s.secondFrontend()}
 	balancer := s.startBalancer(frontends)
@@ -37,7 +45,7 @@ func (s *joinSite) patchEveryHost(active, replica *machine) {
 	p.inTurn("Patch the coordinators", s.coordinators[:], func() {})
 	p.inTurn("Patch the frontends", frontends, func() { awaitBalanced(balancer) })
 	s.coordinator.until("; protected (prefer)", p.take("Check the result"))
-	s.g.done("guides/patching.md")
+	s.g.done("guides/upgrade.md", slices.Concat(upgradeBlocks, []string{"Downgrade", "Remove"})...)
 
 	if longest := p.mail.finish(active, replica); longest > longestPause {
 		s.t.Errorf("a message took %v, want at most %v", longest, longestPause)
@@ -45,7 +53,7 @@ func (s *joinSite) patchEveryHost(active, replica *machine) {
 }
 
 func (p patching) take(heading string) string {
-	return p.g.take("guides/patching.md", heading)
+	return p.g.take("guides/upgrade.md", heading)
 }
 
 func (p patching) pair(active, replica *machine) {

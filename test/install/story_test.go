@@ -169,9 +169,9 @@ func TestSite(t *testing.T) {
 	step("from a clone of the sources", func() { fromSources(s, g) })
 	g.done("guides/standalone.md", "Undo", "Undo", "Undo") // TestLeave runs these
 	g.done("guides/install.md", slices.Repeat([]string{fiveHosts}, fiveHostsSteps)...)
-	g.done("guides/backends.md")
+	g.done("guides/backends.md", "With Ansible", "By hand", "By hand") // the Ansible site runs the first, and no test the others
 	g.done(manualSetup, conversionBlocks...)
-	g.done("guides/upgrade.md", upgradeBlocks...)
+	g.done("guides/upgrade.md", slices.Concat(upgradeBlocks, patchBlocks)...)
 	g.done("guides/certificates.md")
 }
 

@@ -114,8 +114,8 @@ func (s carrySite) messageFile(t *testing.T, user string) (found string) {
 //	user_deny.db           not carried, so the move fails: "cyr_deny"
 //	mailboxes.db           has group memberships from 3.12 on, which travel with the folders: "groups"
 //	caldav_alarm.sqlite3   built again from the calendars: TestMoveCarriesCalendars
-//	deliver.db             left behind, as docs/reference/moves.md says: duplicate suppression and vacation replies
-//	the search index       left behind, as docs/reference/moves.md says
+//	deliver.db             left behind, as docs/guides/moving.md says: duplicate suppression and vacation replies
+//	the search index       left behind, as docs/guides/moving.md says
 var userFiles = map[string]string{
 	"sub":           "carried by XFER, and compared",
 	"seen":          "carried by XFER; the state of other users by the move",

@@ -20,7 +20,7 @@ func TestPatchingGuide(t *testing.T) {
 	requireBarriers(t)
 	s := patchSite{
 		modeSite{startRelaySite(t, harness.Options{Frontends: 2}, cyrus.Options{NoPush: true, Users: []string{"jane"}})},
-		must[*manual.Page](t)(manual.Read("../../docs/guides/patching.md")),
+		must[*manual.Page](t)(manual.Read("../../docs/guides/upgrade.md")),
 	}
 	u, before := s.create(t, "jane")
 	s.ctl(t, "backend", "replica", "sync", s.be1.Server, "prefer")
@@ -37,6 +37,10 @@ func TestPatchingGuide(t *testing.T) {
 	s.awaitReplicated(t)
 	if counts, err := load.Count(s.be2.Addr(cyrus.IMAPPort)); err != nil || len(counts.Lost) > 0 {
 		t.Errorf("on the replica: %+v, %v", counts, err)
+	}
+	// test/install runs the page's other blocks.
+	for _, heading := range []string{"Upgrade", "Upgrade", "Upgrade", "Upgrade", "Upgrade", "Finalize", "Finalize", "Downgrade", "Remove"} {
+		s.take(t, heading)
 	}
 	if left := s.page.Left(); len(left) > 0 {
 		t.Errorf("commands that this test does not run: %q", left)

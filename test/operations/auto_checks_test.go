@@ -22,7 +22,7 @@ const (
 	leftBehind = "the server in use lacks an acknowledged message"
 )
 
-// unattendedScripts has the scripts that test docs/design/protection.md#failover-without-a-power-switch.
+// unattendedScripts has the scripts that test docs/design/replication.md#failover-without-a-power-switch.
 const unattendedScripts = "testdata/auto"
 
 // refusals are what doctor says about a dead backend that does not fail over.

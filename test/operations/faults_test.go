@@ -125,7 +125,7 @@ func (s *site) boot(n *server) {
 }
 
 // exposeReplica is for a restored backend that starts without the relay, against the advice of "Direct replication" in
-// docs/reference/replication-manual-setup.md. Cyrus then deletes the replica's newer folders if it has tombstones of their names.
+// docs/reference/backend-manual-setup.md. Cyrus then deletes the replica's newer folders if it has tombstones of their names.
 func (s *site) exposeReplica(n *server) {
 	if !n.lostData || !n.replicates || n.relayed {
 		return

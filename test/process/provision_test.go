@@ -207,7 +207,7 @@ func (f *fleet) prepareHost(h provisionedHost) string {
 
 func TestUnattendedScript(t *testing.T) {
 	t.Parallel()
-	page, err := manual.Read("../../docs/guides/automation.md")
+	page, err := manual.Read("../../docs/guides/ansible.md")
 	if err != nil {
 		t.Fatal(err)
 	}

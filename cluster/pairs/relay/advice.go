@@ -75,7 +75,7 @@ func (s stuck) diagnose(ns mbox.Namespace, backend, replica mbox.Server) admin.D
 	}
 	return admin.Diagnose("client-fails", title,
 		admin.Do("read sync_client's errors in the mail log, and check that its partitions are mounted").On(host),
-		admin.See("docs/reference/replication-manual-setup.md#if-the-log-says-no-tombstone").When(`for "no tombstone"`))
+		admin.See("docs/reference/backend-manual-setup.md#if-the-log-says-no-tombstone").When(`for "no tombstone"`))
 }
 
 func (f *failure) repair(ns mbox.Namespace, backend, replica mbox.Server) (verdict string, step admin.Step) {

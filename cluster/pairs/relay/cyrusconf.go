@@ -49,10 +49,10 @@ func (s *Service) lines(v *fsm.View, sharedHost string, backend, replica mbox.Se
 	if r.Agentless {
 		r.Host, r.Port = l.coordinatorAddress(v, sharedHost)
 		l.Notes = append(l.Notes, "Put the sysctl line into /etc/sysctl.d/murder.conf and run sysctl --system, or a dead coordinator stops replication for 15 minutes.",
-			"A hung coordinator still stops it. Agents prevent that, and need no sysctl: see docs/guides/agents.md.")
+			"A hung coordinator still stops it. Agents prevent that, and need no sysctl: see docs/guides/backends.md#agents.")
 	} else {
 		r.Host, r.Port = host, port
-		l.Notes = append(l.Notes, fmt.Sprintf(`Both servers need an agent with replication.listen = [%q]. Otherwise see docs/reference/replication-manual-setup.md#without-agents.`,
+		l.Notes = append(l.Notes, fmt.Sprintf(`Both servers need an agent with replication.listen = [%q]. Otherwise see docs/reference/backend-manual-setup.md#replication-without-agents.`,
 			net.JoinHostPort(host, port)))
 	}
 

@@ -50,7 +50,7 @@ func checkSeries(from, to mbox.Server, active, replica cyrusadmin.Version) error
 // errDirect refuses a pair whose old server would go on writing to the new one.
 func errDirect(from mbox.Server) error {
 	return fmt.Errorf("%s replicates directly, so the cluster cannot reverse its replication: "+
-		"see docs/reference/replication-manual-setup.md#change-to-the-relay", from)
+		"see docs/reference/backend-manual-setup.md#change-to-the-relay", from)
 }
 
 // openFacts describes a switchover that has not finished.

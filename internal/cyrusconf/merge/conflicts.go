@@ -56,7 +56,7 @@ func hasOwnReplica(e *entry) bool { return e.has("S") || e.has("n") }
 
 // checkReplication refuses replication that bypasses the relay, where a failed server could overwrite its successor.
 func (m *merger) checkReplication() {
-	const remedy = "To keep that, add the server by hand (docs/reference/replication-manual-setup.md#direct-replication). " +
+	const remedy = "To keep that, add the server by hand (docs/reference/backend-manual-setup.md#direct-replication). " +
 		"Otherwise let the replica catch up, and then remove the sync_ options and entries"
 
 	for _, in := range m.storeScopes() {
@@ -77,7 +77,7 @@ func (m *merger) checkReplication() {
 	for _, e := range m.running("sync_server") {
 		if e.Line > 0 && m.host.HasMail && !m.member {
 			m.refuseEntry(e, "this server accepts replication, so its mailboxes may be copies of another server's",
-				"Remove this entry only if no server replicates to it. Otherwise see docs/reference/replication-manual-setup.md#direct-replication")
+				"Remove this entry only if no server replicates to it. Otherwise see docs/reference/backend-manual-setup.md#direct-replication")
 		}
 	}
 }

@@ -15,7 +15,7 @@
 - name: Check that no host would be locked out
   ansible.builtin.assert:
     that: murder_obstacles | length == 0
-    fail_msg: "{{ murder_obstacles | join(' ') }} Nothing was changed. See docs/guides/passwords.md."
+    fail_msg: "{{ murder_obstacles | join(' ') }} Nothing was changed. See docs/guides/backends.md#change-the-passwords-for-the-backends."
     quiet: true
   vars:
     murder_known: "{{ murder_lists.results[1].json.backends | rejectattr('unknown', 'defined') | list }}"
