@@ -13,7 +13,7 @@ import (
 	"murder/test/kit/harness"
 )
 
-// Monitoring and scripts go by these exit codes; they are a promise. docs/reference/exit-codes.md has the whole table.
+// Monitoring and scripts go by these exit codes; they are a promise. See docs/reference/exit-codes.md.
 func TestExitCodes(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{})
