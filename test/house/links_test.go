@@ -3,6 +3,7 @@ package house
 import (
 	"io/fs"
 	"os"
+	"os/exec"
 	"path"
 	"regexp"
 	"slices"
@@ -10,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"murder/test/kit/harness"
 )
 
 var (
@@ -121,5 +124,21 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	want := []string{"README.md: gone.md", "README.md: bin/a", "docs/a.md: docs/a.md#comment", "main.go: docs/b.md"}
 	if !slices.Equal(broken, want) {
 		t.Errorf("got %q, want %q", broken, want)
+	}
+}
+
+// During an upgrade, nodes of the latest release print their links for an operator who reads this manual.
+func TestLinksOfTheLatestReleaseResolve(t *testing.T) {
+	release := harness.Latest()
+	top := release.Require(t)
+	lines, err := exec.Command("git", "-C", top, "grep", "-Ih", "docs/", release.Commit, "--", "*.go", "deploy", ":!test", ":!*_test.go").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, ref := range slices.Compact(slices.Sorted(slices.Values(citation.FindAllString(string(lines), -1)))) {
+		if !resolves(os.DirFS(top), ref) {
+			t.Errorf("release %s prints %s; keep that page or heading", release.Commit, ref)
+		}
 	}
 }
