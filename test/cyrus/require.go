@@ -10,12 +10,15 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
 // installLine is what brings the programs that the stories use.
 const installLine = "apt-get install --no-install-recommends cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin " +
 	"sasl2-bin libsasl2-modules libsasl2-modules-db swaks curl python3 util-linux"
+
+var namespacesError = sync.OnceValue(tryNamespaces)
 
 // Missing says what keeps the rig, and the named further programs, from running here; empty if nothing.
 func Missing(programs ...string) []string {
@@ -47,7 +50,7 @@ func Missing(programs ...string) []string {
 		missing = append(missing, fmt.Sprintf("%s (try: %s)", strings.Join(absent, ", "), installLine))
 	}
 	if len(missing) == 0 {
-		if err := tryNamespaces(); err != nil {
+		if err := namespacesError(); err != nil {
 			missing = append(missing, fmt.Sprintf("mount and process namespaces: %v", err))
 		}
 	}

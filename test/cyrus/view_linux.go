@@ -1,6 +1,8 @@
 package cyrus
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,17 +17,7 @@ const viewScript = `
 view=$1 root=$2; shift 2
 set -e
 mount --make-rprivate /
-mount -t tmpfs -o mode=755 view "$view/dev"
-for name in null zero full random urandom tty; do
-	if [ -e /dev/$name ]; then : > "$view/dev/$name"; mount --bind /dev/$name "$view/dev/$name"; fi
-done
-mkdir -m 1777 "$view/dev/shm"
-mount -t tmpfs -o mode=1777 view "$view/dev/shm"
-ln -s /proc/self/fd "$view/dev/fd"
-ln -s "$view/log" "$view/dev/log"
-mount --rbind "$view/dev" /dev
-mount --bind "$view/services" /etc/services
-mount --bind "$view/hosts" /etc/hosts
+mount --no-mtab --all --fstab "$view/fstab"
 [ -z "$root" ] || mount --bind -o ro "$root/usr" /usr
 set +e
 `
@@ -64,7 +56,7 @@ type view string
 
 func newView(dir string, services, hosts string) (view, error) {
 	v := view(filepath.Join(dir, "view"))
-	if err := os.MkdirAll(filepath.Join(string(v), "dev"), 0o755); err != nil {
+	if err := v.writeMounts(); err != nil {
 		return "", err
 	}
 	old, err := os.ReadFile("/etc/services")
@@ -75,6 +67,27 @@ func newView(dir string, services, hosts string) (view, error) {
 		return "", err
 	}
 	return v, v.setHosts(hosts)
+}
+
+// writeMounts prepares the view's /dev, and lists the mounts in a file. A process for each would cost more than most tools do.
+func (v view) writeMounts() error {
+	dev := filepath.Join(string(v), "dev")
+	errs := []error{os.MkdirAll(dev+"/shm", 0o755), os.Symlink("/proc/self/fd", dev+"/fd"), os.Symlink(v.logSocket(), dev+"/log")}
+
+	var fstab []byte
+	for _, name := range []string{"null", "zero", "full", "random", "urandom", "tty"} {
+		if _, err := os.Stat("/dev/" + name); err == nil {
+			errs = append(errs, os.WriteFile(dev+"/"+name, nil, 0o644))
+			fstab = fmt.Appendf(fstab, "/dev/%[2]s %[1]s/%[2]s none bind\n", dev, name)
+		}
+	}
+	fstab = fmt.Appendf(fstab, `view %[1]s/dev/shm tmpfs mode=1777
+%[1]s/dev /dev none rbind
+%[1]s/services /etc/services none bind
+%[1]s/hosts /etc/hosts none bind
+`, v)
+
+	return errors.Join(append(errs, os.WriteFile(filepath.Join(string(v), "fstab"), fstab, 0o644))...)
 }
 
 // logSocket is where the collector listens.
