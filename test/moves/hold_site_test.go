@@ -81,17 +81,23 @@ func pairGet[T any](t testing.TB, s *pairSite, e admin.Endpoint[admin.None, T]) 
 	return e.Do(t.Context(), client)
 }
 
-// pairAwait polls until check returns nil.
+// pairAwait polls until check returns nil. A long wait repeats a costly check less often: one that runs murderctl would take
+// half a CPU from the other tests.
 func pairAwait(t testing.TB, what string, check func() error) {
 	t.Helper()
-	for end := time.Now().Add(time.Duration(harness.Repeat(1, 10)) * pairPatience); ; <-time.After(50 * time.Millisecond) {
+	began := time.Now()
+
+	for {
+		asked := time.Now()
 		err := check()
 		if err == nil {
 			return
 		}
-		if time.Now().After(end) {
+		waited := time.Since(began)
+		if waited > time.Duration(harness.Repeat(1, 10))*pairPatience {
 			t.Fatalf("waiting until %s: %v", what, err)
 		}
+		time.Sleep(max(50*time.Millisecond, min(20*time.Since(asked), waited/5, time.Second)))
 	}
 }
 

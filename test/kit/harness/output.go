@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 // AwaitOutput repeats a murderctl command at a node until its output and error contain all parts, and returns that text.
@@ -13,7 +14,9 @@ func (c *Cluster) AwaitOutput(t testing.TB, id, command string, parts ...string)
 	ctx, cancel := context.WithTimeout(t.Context(), toolTimeout)
 	defer cancel()
 
+	began := time.Now()
 	text, err := poll(ctx, func() (string, error) {
+		time.Sleep(min(time.Since(began)/5, time.Second)) // or a long wait keeps a CPU busy starting murderctl
 		out, err := c.Murderctl(ctx, id, strings.Fields(command)...)
 		text := string(out)
 		if err != nil {
