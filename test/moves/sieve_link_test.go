@@ -38,10 +38,17 @@ func TestFailoverKeepsAnOlderScriptActive(t *testing.T) {
 	s.wantMail(t, "jane", "INBOX.filed", "after")
 }
 
+// Meanwhile kim replaces a script and deactivates it. That one must stay inactive.
 func TestFailoverKeepsARenamedScriptActive(t *testing.T) {
 	t.Parallel()
-	s := startReturnSite(t, "jane")
-	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.filed")
+	s := startReturnSite(t, "jane", "kim")
+	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.filed", "CREATE user.kim")
+	for _, activate := range []string{`SETACTIVE "drop"`, `SETACTIVE ""`} {
+		_, err := mailuser.User{Name: "kim"}.Sieve(s.be1.Addr(cyrus.SievePort), "PUTSCRIPT \"drop\" {8+}\r\ndiscard;", activate)
+		noError(t, err)
+		s.replay(t)
+	}
+
 	startVacation(t, s.be1, "jane")()
 	s.replay(t)
 	_, err := mailuser.User{Name: "jane"}.Sieve(s.be1.Addr(cyrus.SievePort), `RENAMESCRIPT "usual" "other"`)
@@ -60,21 +67,8 @@ func TestFailoverKeepsARenamedScriptActive(t *testing.T) {
 	s.failOver(t)
 	s.deliver(t, "jane", "after", 250)
 	s.wantMail(t, "jane", "INBOX.filed", "after")
-}
-
-func TestFailoverKeepsAReplacedScriptInactive(t *testing.T) {
-	t.Parallel()
-	s := startReturnSite(t, "jane")
-	s.as(t, s.be1, "cyrus", "CREATE user.jane")
-	for _, activate := range []string{`SETACTIVE "drop"`, `SETACTIVE ""`} {
-		_, err := mailuser.User{Name: "jane"}.Sieve(s.be1.Addr(cyrus.SievePort), "PUTSCRIPT \"drop\" {8+}\r\ndiscard;", activate)
-		noError(t, err)
-		s.replay(t)
-	}
-
-	s.failOver(t)
-	s.deliver(t, "jane", "after", 250)
-	s.wantMail(t, "jane", "INBOX", "after")
+	s.deliver(t, "kim", "kept", 250)
+	s.wantMail(t, "kim", "INBOX", "kept")
 }
 
 func TestMoveKeepsAnOlderScriptActive(t *testing.T) {

@@ -44,4 +44,10 @@ func TestSyncAfterANewAddressOfTheReplica(t *testing.T) {
 	s.ctl(t, "backend", "set", s.be2.Server, "--imap", strconv.Itoa(cyrus.IMAPPort))
 	s.wantEvent(t, "because its replica has another address")
 	s.wantProtected(t, "after")
+
+	// sync_client -A copies shared mailboxes and users without a RESTART between them. Cyrus 3.12 looks the folders of both up.
+	t.Run("a full copy is allowed", func(t *testing.T) {
+		s.as(t, s.be1, "cyrus", "CREATE notices")
+		s.exec(t, s.be1, "sync_client", "-L", "-A")
+	})
 }
