@@ -75,6 +75,9 @@ type Options struct {
 	// Releases are the Cyrus releases of nodes, by their names; "" for every other node.
 	Releases map[string]Release
 
+	// TempDir is where the rig's directory is created; default os.TempDir.
+	TempDir string
+
 	// Domain ends the names of nodes, be1.<Domain>; default "rig.test".
 	Domain string
 	// NamedByAddress makes each node's address its servername, so that a cluster reaches it without settings or DNS.
@@ -143,7 +146,7 @@ func New(o Options) (_ *Rig, err error) {
 		}
 	}()
 	// Not testing.T.TempDir: the user cyrus must get in, and sockets allow short paths only.
-	if r.Dir, err = os.MkdirTemp("", "cyrus"); err != nil {
+	if r.Dir, err = os.MkdirTemp(o.TempDir, "cyrus"); err != nil {
 		return nil, err
 	}
 	if err = os.Chmod(r.Dir, 0o755); err != nil {

@@ -35,7 +35,7 @@ type bulkSite struct {
 func startBulkSite(t testing.TB) bulkSite {
 	requireBarriers(t)
 	s := bulkSite{relaySite: startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", "move.retry_delay=1s"}},
-		cyrus.Options{Backends: 3, NoPush: true, Users: []string{"jane"}})}
+		cyrus.Options{Backends: 3, NoPush: true, Users: []string{"jane"}, TempDir: onDisk})} // some tests need a COPY to take time
 	s.other = s.rig.Node("be3")
 	s.as(t, s.be1, "cyrus", "CREATE user.jane")
 	s.createUsers(t, s.be1, "a", bystanders)

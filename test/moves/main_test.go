@@ -4,6 +4,12 @@ import (
 	"testing"
 
 	"murder/test/kit/harness"
+	"murder/test/kit/parallel"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+var testsPerCPU = 2
+
+func TestMain(m *testing.M) {
+	parallel.PerCPU(testsPerCPU)
+	harness.Exit(m.Run())
+}

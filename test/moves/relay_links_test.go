@@ -114,7 +114,7 @@ func TestListMailIsReplicatedOnce(t *testing.T) {
 // Something happens to the replica's first copy before the other recipients are replicated.
 func TestLinksNeedAnIntactFile(t *testing.T) {
 	t.Parallel()
-	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true})
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true, TempDir: onDisk}) // for its link limit
 	accidents := map[string]func(t *testing.T, user, path string){
 		"changed": func(t *testing.T, _, path string) {
 			text := string(must[[]byte](t)(os.ReadFile(path)))
@@ -126,7 +126,7 @@ func TestLinksNeedAnIntactFile(t *testing.T) {
 			noError(t, os.Truncate(filepath.Join(filepath.Dir(path), "cyrus.index"), 20))
 		},
 		"deleted user": func(t *testing.T, user, _ string) { s.as(t, s.be2, "cyrus", "SYNCAPPLY LOCAL_UNUSER "+user) },
-		"link limit":   func(t *testing.T, _, path string) { useUpLinks(t, path) },
+		"link limit":   func(t *testing.T, _, path string) { useUpLinks(t, path, s.rig.Dir) },
 	}
 	users := s.createReaders(t, "default", 3*len(accidents))
 	noError(t, s.be1.Extend(s.imapdConf, ""))
@@ -153,8 +153,7 @@ func TestLinksNeedAnIntactFile(t *testing.T) {
 	}
 }
 
-func useUpLinks(t *testing.T, path string) {
-	dir := t.TempDir()
+func useUpLinks(t *testing.T, path, dir string) {
 	for i := range 1 << 16 {
 		err := os.Link(path, filepath.Join(dir, fmt.Sprint(i)))
 		if errors.Is(err, syscall.EMLINK) {
