@@ -23,6 +23,7 @@ const (
 	startTimeout = 60 * time.Second
 	stopTimeout  = 12 * time.Second
 	stopTries    = 3
+	stopPoll     = 250 * time.Millisecond
 	toolTimeout  = 60 * time.Second
 )
 
@@ -256,16 +257,18 @@ func (n *Node) Stop() error {
 		if err := n.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 			return err
 		}
-		select {
-		case <-n.done:
-			return nil
-		case <-time.After(stopTimeout / stopTries):
-		}
-		// Cyrus: and its master may go round for ever when all its processes have ended. The service manager
-		// would kill it, after longer.
-		if n.masterAlone() {
-			n.Kill()
-			return nil
+		for range stopTimeout / stopTries / stopPoll {
+			select {
+			case <-n.done:
+				return nil
+			case <-time.After(stopPoll):
+			}
+			// Cyrus: and its master may go round for ever when all its processes have ended. The service manager
+			// would kill it, after longer.
+			if n.masterAlone() {
+				n.Kill()
+				return nil
+			}
 		}
 	}
 	left, _ := exec.Command("ps", "-o", "pid,stat,wchan:24,args", "--forest", "-s", strconv.Itoa(n.PID())).Output()
