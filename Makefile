@@ -155,11 +155,12 @@ missing-deps:
 test-cyrus-short: missing-deps ## CI's tests against real Cyrus, Postfix and Exim; needs root, which installs what is missing
 	MURDER_RELEASES=0 $(TEST_CYRUS) -timeout 6m -p 2 -run '$(SHORT_TESTS)' $(SHORT_SUITES)
 
-# test/cyrus runs alone: Cyrus's own frontend fails on an overloaded machine.
+# test/cyrus runs alone: Cyrus's own frontend fails on an overloaded machine. test/moves keeps all CPUs busy by itself.
+test-cyrus: ALONE = ./test/cyrus/ ./test/moves/
 test-cyrus: missing-deps ## all tests against real Cyrus, MTAs, directories and clients; needs root, which installs what is missing
 	@{ command -v age && command -v zstd; } >/dev/null || apt-get install -y -qq --no-install-recommends age zstd
-	$(TEST_CYRUS) -timeout 40m ./test/cyrus/; status=$$?; \
-	$(TEST_CYRUS) -timeout 60m -p 2 -skip '^($(UNTAGGED)|TestPairSeeds|TestPairScripts)$$' $(filter-out ./test/cyrus/,$(CYRUS)) && exit $$status
+	$(TEST_CYRUS) -timeout 60m -p 1 -skip '^($(UNTAGGED))$$' $(ALONE); status=$$?; \
+	$(TEST_CYRUS) -timeout 40m -p 2 -skip '^($(UNTAGGED)|TestPairSeeds|TestPairScripts)$$' $(filter-out $(ALONE),$(CYRUS)) && exit $$status
 
 test-release: ## the core tests on CYRUS_RELEASE (3.10), which is unpacked at its first use; RUN=. for the whole suites; needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 30m -p 1 -run '$(or $(RUN),$(RELEASE_TESTS))' $(RELEASE_SUITES)
