@@ -94,45 +94,36 @@ func TestPairIsProtectedOnceItCanBe(t *testing.T) {
 	s.wantProtected(t, "first")
 }
 
-func TestFinalizationProtectsAnExistingPair(t *testing.T) {
+// TestRollingUpgradeOfTwoPairs has a pair without that choice.
+func TestFinalizationKeepsAChosenOff(t *testing.T) {
 	t.Parallel()
-	for name, optOut := range map[string]bool{"default": false, "off": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := upgradingSite{startDefaultSite(t, harness.Options{Bin: harness.Latest().Programs(t), Frontends: 1}), must[string](t)(harness.Binaries())}
-			if optOut { // the other nodes still run the release
-				noError(t, s.Stop("c1"))
-				s.Use("c1", s.programs)
-				noError(t, s.Launch("c1"))
-				pairAwait(t, "c1 stores the choice", s.runner(t, "backend", "replica", "sync", s.be1.Server, "off"))
-				s.run(t, "cluster", "verify")
-			}
-			for _, id := range s.Nodes() {
-				noError(t, s.Stop(id))
-				s.Use(id, s.programs)
-				noError(t, s.Launch(id))
-			}
-
-			var plan []byte
-			pairAwait(t, "the upgrade can be finalized", func() error {
-				plan, _ = s.command(t, "cluster", "finalize", "--plan").CombinedOutput()
-				return pairCheck(strings.Contains(string(plan), "from 7 to 8"), string(plan))
-			})
-			if named := strings.Contains(string(plan), s.be1.Server+" will get synchronous replication"); named == optOut {
-				t.Errorf("the plan:\n%s", plan)
-			}
-			s.awaitReplicated(t)
-			s.awaitPair(t, s.be1, "is still asynchronous", func(st pairstatus.Status) bool { return st.Sync == "" && st.SyncPending != optOut })
-
-			s.run(t, "cluster", "finalize", "--yes")
-			if optOut {
-				s.awaitPair(t, s.be1, "stays off", staysOff)
-				return
-			}
-			s.wantProtected(t, "first")
-			s.awaitPair(t, s.be1, "has no automatic failover", func(st pairstatus.Status) bool { return st.AutoSeconds == 0 })
-		})
+	s := upgradingSite{modeSite: startDefaultSite(t, harness.Options{Bin: harness.Latest().Programs(t), Frontends: 1}), programs: must[string](t)(harness.Binaries())}
+	upgrade := func(id string) {
+		noError(t, s.Stop(id))
+		s.Use(id, s.programs)
+		noError(t, s.Launch(id))
 	}
+
+	upgrade("c1") // the other nodes still run the release
+	pairAwait(t, "c1 stores the choice", s.runner(t, "backend", "replica", "sync", s.be1.Server, "off"))
+	s.run(t, "cluster", "verify")
+	for _, id := range s.Nodes() {
+		upgrade(id)
+	}
+
+	var plan []byte
+	pairAwait(t, "the upgrade can be finalized", func() error {
+		plan, _ = s.command(t, "cluster", "finalize", "--plan").CombinedOutput()
+		return pairCheck(strings.Contains(string(plan), "from 7 to 8"), string(plan))
+	})
+	if strings.Contains(string(plan), willBeSynchronous) {
+		t.Errorf("the plan:\n%s", plan)
+	}
+	s.awaitReplicated(t)
+	s.awaitPair(t, s.be1, "is still off", staysOff)
+
+	s.run(t, "cluster", "finalize", "--yes")
+	s.awaitPair(t, s.be1, "stays off", staysOff)
 }
 
 func (s upgradingSite) runner(t *testing.T, args ...string) func() error {

@@ -5,8 +5,6 @@ package moves
 import (
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -127,7 +125,6 @@ type trustSetup struct {
 type trustSite struct {
 	upgradingSite
 	from     harness.Release
-	env      []string
 	backends []*cyrus.Node
 	users    []loadedUser
 }
@@ -216,17 +213,6 @@ func (s *trustSite) awaitMail(t *testing.T) {
 		u.Await(t)
 	}
 }
-
-// checkConfig runs the new release's check on a node's file.
-func (s *trustSite) checkConfig(t *testing.T, id string) (string, error) {
-	program := filepath.Join(s.programs, "murderd")
-	cmd := exec.CommandContext(t.Context(), program, "config", "check", "--config", s.configOf(id))
-	cmd.Env = append(cmd.Environ(), s.env...)
-	out, err := cmd.CombinedOutput()
-	return string(out), err
-}
-
-func (s *trustSite) configOf(id string) string { return filepath.Join(s.Dir, id, "murderd.toml") }
 
 // upgradeUnderLoad follows the manual. Mail must flow before and after the finalization.
 func (s *trustSite) upgradeUnderLoad(t *testing.T) {
