@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"murder/cluster/members/membership"
+	"murder/cluster/pairs/replication"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/internal/recent"
@@ -87,6 +88,21 @@ func checkProtection(t *testing.T, dir, name string, v *fsm.View) {
 	}
 	if n, _ := v.Node(witnessID); !slices.Equal(n.Backends(), []mbox.Server{replicaServer}) {
 		t.Errorf(safety.Violation+"%s: the agent may write for %v", name, n.Backends())
+	}
+}
+
+// checkPolicy and checkSettled are for cluster version 8 and later.
+func checkPolicy(t *testing.T, name string, v *fsm.View) {
+	t.Helper()
+	if b, _ := v.Backend(activeServer); b.Policy != (fsm.PairPolicy{SyncChosen: true, DefaultFailover: true}) {
+		t.Errorf("%s: the pair's policy is %+v", name, b.Policy)
+	}
+}
+
+func checkSettled(t *testing.T, name string, v *fsm.View) {
+	t.Helper()
+	if point := replication.Last(v, activeServer, replicaServer); point.Settled.IsZero() {
+		t.Errorf("%s: the pair's replication point is %+v", name, point)
 	}
 }
 

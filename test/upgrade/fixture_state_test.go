@@ -15,7 +15,6 @@ import (
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/loopback"
-	"murder/test/kit/mailuser"
 	"murder/test/kit/safety"
 )
 
@@ -93,14 +92,16 @@ func checkStoredState(t *testing.T, dir, name string) {
 	}
 }
 
-// startSwitchedOver returns a cluster in which a real Cyrus backend has been swapped with its replica.
-func startSwitchedOver(t *testing.T, h harness.Options) (_ *harness.Cluster, active *cyrus.Node) {
+// startSwitchedOver returns a cluster in which a real Cyrus backend has been swapped with its replica. A third one has
+// no replica, and an agent.
+func startSwitchedOver(t *testing.T, h harness.Options) (_ *harness.Cluster, active, lone *cyrus.Node) {
 	t.Helper()
 	cyrus.Require(t)
 	net, err := loopback.Claim()
 	must(t, err)
 	t.Cleanup(func() { net.Release() })
-	o := cyrus.Options{Net: net, Backends: 2, Users: []string{"u1", "u2", "u3"}, NoPush: true, LoginOf: map[string]string{"be1": "be1", "be2": "be2"}}
+	o := cyrus.Options{Net: net, Backends: 3, Users: []string{"u1", "u2", "u3", changedUser, removedUser, offlineUser}, NoPush: true,
+		LoginOf: map[string]string{"be1": "be1", "be2": "be2", "be3": "be3"}}
 	args, err := cyrus.ClusterArgs(o)
 	must(t, err)
 	for name := range o.LoginOf {
@@ -108,6 +109,7 @@ func startSwitchedOver(t *testing.T, h harness.Options) (_ *harness.Cluster, act
 		must(t, err)
 		args = slices.Concat(args, order, []string{"--mupdate-backend", fmt.Sprintf("%s:%s=%[1]s.rig.test", name, pass)})
 	}
+	args = append(args, "--set", "backends.default.host="+net.Host(253)) // keeps invented servers out of the DNS
 	h.Net, h.Args = net, append(args, h.Args...)
 	c := harness.Start(t, h)
 
@@ -115,25 +117,23 @@ func startSwitchedOver(t *testing.T, h harness.Options) (_ *harness.Cluster, act
 	rig, err := cyrus.New(o)
 	must(t, err)
 	t.Cleanup(func() { rig.Close() })
-	backend, replica := rig.Node("be1"), rig.Node("be2")
+	backend, replica, lone := rig.Node("be1"), rig.Node("be2"), rig.Node("be3")
+	must(t, lone.RunSyncWatch(c, loneAgent))
+	must(t, c.Join(t.Context(), loneAgent, "agent", lone.Host, fmt.Sprintf("[mupdate]\nlisten = [%q]\n", lone.Addr(3906))))
+	ctl(t, c, "node backends", loneAgent, loneServer)
+
 	_, printed, _ := strings.Cut(string(ctl(t, c, "backend replica set", backend.Server, "--on", replica.Server)), "# imapd.conf\n")
 	imapdConf, cyrusConf, _ := strings.Cut(printed[:strings.LastIndex(printed, "}")+2], "# cyrus.conf\n")
 	must(t, backend.Extend(imapdConf, cyrusConf))
 	must(t, replica.Extend(imapdConf, cyrusConf))
 	must(t, rig.StartAll())
 
-	session, err := mailuser.User{Name: "cyrus"}.Login(backend.Addr(cyrus.IMAPPort))
-	must(t, err)
-	for _, name := range []string{"user.u1", "user.u1.Sent", "user.u2", "user.u3"} {
-		_, err := session.OK("CREATE %s", name)
-		must(t, err)
-	}
-	session.Close()
+	runIMAP(t, backend, user, "CREATE user.u1", "CREATE user.u1.Sent", "CREATE user.u2", "CREATE user.u3")
 
 	for end := time.Now().Add(patience); ; time.Sleep(time.Second) { // refused until the replica has caught up
 		_, err := c.Murderctl(t.Context(), "c1", "backend", "switch-over", backend.Server, "--yes", "--now")
 		if err == nil {
-			return c, replica
+			return c, replica, lone
 		}
 		if time.Now().After(end) {
 			t.Fatal(err)

@@ -10,7 +10,6 @@ import (
 	"murder/internal/mbox"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
-	"murder/test/kit/mailuser"
 	"murder/test/kit/safety"
 	"murder/test/kit/wait"
 )
@@ -58,18 +57,10 @@ func recordZonesAndSync(t *testing.T, c *harness.Cluster, active *cyrus.Node) {
 // recordReuses deletes two inboxes, and creates one of them again.
 func recordReuses(t *testing.T, c *harness.Cluster, active *cyrus.Node) {
 	t.Helper()
-	session, err := mailuser.User{Name: "cyrus"}.Login(active.Addr(cyrus.IMAPPort))
-	must(t, err)
-	defer session.Close()
-
 	for _, name := range []string{reusedInbox, vacantInbox} {
-		for _, command := range []string{"CREATE %s", "SETACL %s cyrus x", "DELETE %s"} {
-			_, err := session.OK(command, name)
-			must(t, err)
-		}
+		runIMAP(t, active, user, "CREATE "+name, "SETACL "+name+" cyrus x", "DELETE "+name)
 	}
-	_, err = session.OK("CREATE %s", reusedInbox)
-	must(t, err)
+	runIMAP(t, active, user, "CREATE "+reusedInbox)
 
 	wait.Until(t, patience, "the new inbox's unique ID", func() bool {
 		r, _ := currentState(t, c).Reuse(reusedInbox)

@@ -17,13 +17,23 @@ import (
 	"testing"
 
 	"murder/fsm"
+	"murder/internal/auth/authtest"
 	"murder/test/kit/harness"
 	"murder/test/kit/ledger"
 	"murder/test/kit/mupdateline"
 	"murder/test/kit/safety"
 )
 
-var update = flag.Bool("update", false, "write the fixture of each release that has none, with that release's programs")
+var update = flag.Bool("update", false, "write the missing fixture, with this tree's programs")
+
+// fixtures are the archives in testdata. Each is written shortly before its release, so it is named after the version.
+// Those up to 0.6.0 were written afterwards, and are named after the commit.
+var fixtures = []fixture{{"a6fdcfc", 2}, {"88a2aeb", 3}, {"3d11829", 4}, {"94a61242", 5}, {"f9204268", 6}, {"850c4fa9", 7}, {"0.7.0", 8}}
+
+type fixture struct {
+	name           string
+	clusterVersion uint32
+}
 
 // readings are the commands that read a fixture, by the name of the file that holds the release's own output.
 var readings = map[string]string{
@@ -45,11 +55,15 @@ func TestFixtures(t *testing.T) {
 	t.Parallel()
 	today, err := harness.Binaries()
 	must(t, err)
-	for _, r := range harness.Releases {
-		t.Run(r.Commit, func(t *testing.T) {
-			path := filepath.Join("testdata", r.Commit+".zip")
+	if len(fixtures) < len(harness.Releases) {
+		t.Error("the latest release has no fixture")
+	}
+
+	for _, f := range fixtures {
+		t.Run(f.name, func(t *testing.T) {
+			path := filepath.Join("testdata", f.name+".zip")
 			if _, err := os.Stat(path); *update && errors.Is(err, fs.ErrNotExist) {
-				writeFixture(t, r, path)
+				writeFixture(t, today, path)
 			}
 			archive, err := zip.OpenReader(path)
 			must(t, err)
@@ -76,12 +90,12 @@ func TestFixtures(t *testing.T) {
 				t.Errorf(safety.Violation+"restored:\n%.2000s\nwant:\n%.2000s", got, want)
 			}
 
-			if r.ClusterVersion >= fsm.Version5 {
+			if f.clusterVersion >= fsm.Version5 {
 				checkRestoredState(t, c, dir)
 				checkStoredState(t, dir, "snapshot")
 				checkStoredState(t, dir, "backup")
 			}
-			if r.ClusterVersion >= fsm.Version6 {
+			if f.clusterVersion >= fsm.Version6 {
 				checkZonesAndSync(t, "restored", readState(t, restored))
 				for _, name := range []string{"snapshot", "backup"} {
 					v := readState(t, filepath.Join(dir, name))
@@ -89,10 +103,23 @@ func TestFixtures(t *testing.T) {
 					checkNodesAndReuses(t, name, v)
 				}
 			}
-			if r.ClusterVersion >= fsm.Version7 {
+			if f.clusterVersion >= fsm.Version7 {
 				checkTrace(t, dir)
 				for _, name := range []string{"snapshot", "backup"} {
 					checkProtection(t, dir, name, readState(t, filepath.Join(dir, name)))
+				}
+			}
+			if f.clusterVersion >= fsm.Version8 {
+				checkRepository(t, dir)
+				checkWaitingRevocation(t, dir)
+				for _, path := range []string{filepath.Join(dir, "snapshot"), filepath.Join(dir, "backup"), restored} {
+					name, v := filepath.Base(path), readState(t, path)
+					checkCredentials(t, name, v)
+					checkPolicy(t, name, v)
+					if path != restored { // a restore leaves out settings
+						checkSettled(t, name, v)
+						checkRestores(t, name, v)
+					}
 				}
 			}
 		})
@@ -159,13 +186,17 @@ func includes(got, want any) bool {
 	return got == want
 }
 
-func writeFixture(t *testing.T, r harness.Release, path string) {
-	bin, dir := r.Programs(t), t.TempDir()
-	c, active := startSwitchedOver(t, harness.Options{Bin: bin, Args: []string{"--set", "node.zone=" + nodeZone,
-		"--set", "cluster.snapshot_interval=200ms", "--set", "cluster.snapshot_threshold=32"}})
+func writeFixture(t *testing.T, bin, path string) {
+	dir, issuer := t.TempDir(), authtest.StartIssuer(t)
+	c, active, lone := startSwitchedOver(t, harness.Options{Bin: bin, Args: append(mailBackupArgs(t, dir), "--set", "node.zone="+nodeZone,
+		"--set", "f1/users.oidc.test.issuer="+issuer.URL, "--set", `f1/users.oidc.test.audience=["imap"]`,
+		"--set", "cluster.snapshot_interval=200ms", "--set", "cluster.snapshot_threshold=32")})
 	recordZonesAndSync(t, c, active)
-	recordReuses(t, c, active)
 	recordTrace(t, c, dir)
+	recordCredentials(t, c, issuer)
+	recordRestores(t, c, lone)
+	recordNames(t, c, lone)
+	recordReuses(t, c, active)
 	recordProtection(t, c, dir)
 	recordState(t, c, dir)
 
@@ -196,7 +227,10 @@ func writeFixture(t *testing.T, r harness.Release, path string) {
 	l.Stop()
 	_, err := c.Murderctl(t.Context(), "c1", "backup", "save", filepath.Join(dir, "backup"))
 	must(t, err)
-	must(t, c.Stop("c1"))
+	for _, id := range c.Coordinators() {
+		must(t, c.Stop(id))
+	}
+	recordWaitingRevocation(t, c, dir)
 	must(t, os.CopyFS(filepath.Join(dir, "c1", "raft"), os.DirFS(filepath.Join(c.Dir, "c1", "data", "raft"))))
 	snapshots, _ = filepath.Glob(filepath.Join(dir, "c1", "raft", "snapshots", "*", "state.bin"))
 	must(t, os.Link(slices.Max(snapshots), filepath.Join(dir, "snapshot")))
