@@ -1,4 +1,4 @@
-# Installing murder restarts nothing.
+# Installing murder restarts only murder-sync-watch.service.
 
 - name: Copy the package
   ansible.builtin.copy:
