@@ -56,9 +56,6 @@ func (b backendView) Exceptions() string {
 	return strings.Join(parts, "; ")
 }
 
-// NearlyFull reports whether a tenth or less of its disk space is left.
-func (b backendView) NearlyFull() bool { return b.Disk().UsedPercent() >= 90 }
-
 // Class is the style of its row.
 func (b backendView) Class() string {
 	switch {

@@ -58,15 +58,6 @@ func TestPagesPointToUndelete(t *testing.T) {
 	wantAll(t, s.text("/user?name=jane"), "Deleted, but kept", "murderctl mailbox undelete user.jane")
 }
 
-func TestBackupsThatAreNotScheduled(t *testing.T) {
-	t.Parallel()
-	for unset, want := range map[bool]string{true: "none is scheduled", false: "none is known"} {
-		s := newSite(t, false)
-		s.status.Nodes[0].NoBackup, s.status.Nodes[1].NoBackup = unset, true
-		wantAll(t, s.text("/"), want)
-	}
-}
-
 func TestExpiredLinkHasNoButton(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, false)
@@ -76,27 +67,6 @@ func TestExpiredLinkHasNoButton(t *testing.T) {
 	if page := s.do("", path, nil).Body.String(); strings.Contains(page, `name="token"`) || !strings.Contains(page, "This link has expired") {
 		t.Errorf("got %s", page)
 	}
-}
-
-func TestLatestDiskSpaceIsShown(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, false)
-	b := backend("b1", 5, "f1 imap up", "f2 imap up", "f3 imap up")
-	b.Services[0].Disk = admin.Disk{FreeBytes: 5e11, TotalBytes: 1e12, At: s.now.AddDate(0, 0, -1)}
-	b.Services[1].Disk = admin.Disk{FreeBytes: 8e10, TotalBytes: 1e12, At: s.now}
-	s.backends = []admin.Backend{b, backend("b2", 5, "f1 imap up")}
-	wantAll(t, s.text("/backends"), "92 %, nearly full", "80 GB free", "unknown")
-}
-
-func TestCapacityIsShown(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, false)
-	b := backend("b1", 5, "f1 imap up")
-	b.Capacity = admin.Capacity{Processes: []admin.Processes{{Service: "imap", Needed: 850, Limit: 1000}}, FileSystems: []admin.FileSystem{
-		{FreeBytes: 2e11, TotalBytes: 1e12, Options: []string{"partition-default"}, DaysLeft: new(12.5), Urgency: admin.UrgencyToday}}}
-	s.backends = []admin.Backend{b}
-	s.findings = []admin.Finding{{Urgency: admin.UrgencyToday, Kind: "capacity", Subject: "b1", Title: "A disk of b1 is filling up"}}
-	wantAll(t, s.text("/backends"), "80 %, filling up", "partition-default: 200 GB free; 12 days left", "IMAP needs 850 of 1,000", "A disk of b1 is filling up")
 }
 
 func TestManyFindingsHideNoOutage(t *testing.T) {

@@ -149,8 +149,9 @@ func visible(page []byte) []byte {
 func (c *Console) funcs() template.FuncMap {
 	return template.FuncMap{
 		"num": num, "size": admin.Size, "few": few, "when": c.when, "display": c.display, "acl": c.sharing, "replica": replica, "state": stateOf,
-		"brief": admin.BriefError, "halves": func(text string) []string { return strings.SplitN(text, ": ", 2) },
+		"duration": duration, "brief": admin.BriefError, "halves": func(text string) []string { return strings.SplitN(text, ": ", 2) },
 		"words":   func(command string) []string { return strings.Split(command, " ") },
+		"age":     func(t time.Time) string { return admin.Age(c.cfg.Now().Sub(t)) },
 		"day":     func(t time.Time) string { return t.Local().Format("2 Jan 2006") },
 		"clock":   func(t time.Time) string { return t.Local().Format(time.TimeOnly) },
 		"zone":    func(t time.Time) string { return t.Local().Format("MST") },

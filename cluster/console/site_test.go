@@ -53,6 +53,8 @@ type site struct {
 	user      admin.UserStatus
 	traced    admin.Trace
 	changes   atomic.Int32 // requests that would have changed something
+
+	eventQuery atomic.Pointer[url.Values] // the latest
 }
 
 // users is a source whose accounts can change. Every password is "secret".
@@ -101,7 +103,10 @@ func newSite(t *testing.T, actions bool) *site {
 		get(admin.GetPairHistory.Path, func(*http.Request) []admin.PairHistory { return s.days }),
 		get(admin.ListNearQuota.Path, func(*http.Request) admin.NearQuota { return s.near }),
 		get("/v1/sessions", func(*http.Request) admin.SessionList { return admin.SessionList{Sessions: s.sessions} }),
-		get("/v1/events", func(*http.Request) admin.EventList { return admin.EventList{Events: s.events} }),
+		get("/v1/events", func(r *http.Request) admin.EventList {
+			s.eventQuery.Store(new(r.URL.Query()))
+			return admin.EventList{Events: s.events}
+		}),
 		get("/v1/moves", func(*http.Request) []move.PlanStatus { return []move.PlanStatus{s.plan} }),
 		get("/v1/moves/{plan}", func(*http.Request) move.PlanStatus { return s.plan }),
 		get("/v1/migration", func(*http.Request) admin.MigrationStatus { return s.migration }),
@@ -216,6 +221,6 @@ func wantAll(t *testing.T, text string, parts ...string) {
 }
 
 var (
-	pagePaths   = []string{"/", "/mailboxes", "/quotas", "/mailbox?name=x", "/user?name=jane", "/trace?to=jane", "/backends", "/sessions", "/jobs", "/events"}
+	pagePaths   = []string{"/", "/mailboxes", "/quotas", "/mailbox?name=x", "/user?name=jane", "/trace?to=jane", "/readers?name=jane", "/backends", "/backups", "/sessions", "/jobs", "/events"}
 	actionForms = map[string]url.Values{"/node": {"do": {"drain"}, "id": {"f1"}}, "/sessions/end": {"id": {"S"}}}
 )

@@ -36,6 +36,7 @@ var kinds = map[string]struct{ many, impact string }{
 	"cut-rename":  {"%s renames may have been interrupted", ""},
 	"disk":        {"%s disks need attention", ""},
 	"fence":       {"The failovers of %s backends need attention", ""},
+	"mail-backup": {"The mail backups have %s problems", ""},
 	"missing":     {"%s backends lack mailboxes", "Mail for those mailboxes is deferred."},
 	"node":        {"%s nodes need attention", ""},
 	"replica":     {"The replication of %s backends needs attention", ""},

@@ -21,6 +21,7 @@ type userPage struct {
 	Record   record
 	Sessions sessionTable
 	Folders  []folder
+	Readers  []admin.SiteEvent
 	Failures int // of the logins
 	Command  string
 }
@@ -61,6 +62,7 @@ func (c *Console) showUser(w http.ResponseWriter, r *http.Request, name string) 
 	p.partial(s.Only, s.Missing)
 	p.failed("The sessions", sessionsErr)
 	p.Sessions = tableOf(p.frame, sessions.Sessions)
+	p.Readers = s.Readers[:min(len(s.Readers), readersOnUserPage)]
 	p.Record, err = c.record(r.Context(), s.Inbox)
 	p.failed("The history", err)
 	p.Lock, err = c.lockOf(r.Context(), s.User)

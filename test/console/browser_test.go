@@ -106,7 +106,8 @@ func TestInChromium(t *testing.T) {
 
 	for name, path := range map[string]string{
 		"overview": "/", "mailboxes": "/mailboxes", "user": "/user?name=u1", "user-down": "/user?name=u2", "mailbox": "/mailbox?name=" + nasty[3],
-		"quotas-down": "/quotas", "backends": "/backends", "sessions": "/sessions", "jobs": "/jobs", "events": "/events", "drain": "/node?do=drain&id=f2",
+		"quotas-down": "/quotas", "backends": "/backends", "backups-none": "/backups", "readers-none": "/readers?name=u1",
+		"sessions": "/sessions", "jobs": "/jobs", "events": "/events", "drain": "/node?do=drain&id=f2",
 	} {
 		b.inspect(name, base+path)
 	}

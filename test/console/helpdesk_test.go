@@ -151,6 +151,7 @@ func TestHelpDeskInChromium(t *testing.T) {
 	s.restoreUser()
 	s.restoreMessages()
 	s.restoreFromBackup()
+	s.listReaders()
 	s.changeQuotas()
 	s.refuseOtherOrigins()
 	s.refuseReader()
@@ -226,6 +227,39 @@ func (s *deskSite) restoreFromBackup() {
 	s.submit("/restore")
 	s.wantText("Restored 1 message of u1.")
 	wantParts(s.t, s.onBackend("u1", "STATUS INBOX (MESSAGES)"), "MESSAGES 2")
+}
+
+// listReaders expects the same records and limits from the command, and from the pages of the help desk and of a reader.
+func (s *deskSite) listReaders() {
+	s.onBackend("u1", "SETACL INBOX.Entw&APw-rfe u2 lr")
+	eventually(s.t, func() string { // until the frontend has the new ACL
+		conn, err := imapline.Login(s.Addr("f2", "imap"), "u2", password)
+		check(s.t, err)
+		defer conn.Close()
+		if _, err := conn.OK("EXAMINE user.u1.Entw&APw-rfe"); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	printed := s.AwaitOutput(s.t, "c1", "mailbox readers u1", "was opened by another user", "Not listed: ")
+	limits := strings.TrimSpace(printed[strings.Index(printed, "Not listed: "):])
+
+	for _, account := range []string{"desk", "viewer"} {
+		v := logIn(s.t, s.Cluster, "c1", url.Values{"user": {account}, "password": {password}})
+		for _, path := range []string{"/readers?name=u1", "/user?name=u1"} {
+			v.await(path, "Entwürfe was opened by another useru2 IMAP, 127.", "was restored from a mail backup", "was undeleted", limits)
+		}
+	}
+	if code, _ := logIn(s.t, s.Cluster, "f1", url.Values{"user": {"u1"}, "password": {password}}).do("/readers?name=u1", nil, ""); code != http.StatusUnauthorized {
+		s.t.Errorf("an ordinary user gets status %d", code)
+	}
+
+	s.inspect("user-readers", s.base+"/user?name=u1")
+	s.inspect("folder", s.base+"/mailbox?name="+url.QueryEscape("user.u1.Entw&APw-rfe"))
+	s.inspect("readers", eval[string](s.browser, `document.querySelector('a[href^="/readers"]').href`))
+	s.wantText("Entwürfe was opened by another user")
+	s.inspect("readers-unknown", s.base+"/readers?name=nobody")
+	s.wantText("there is no such user or mailbox")
 }
 
 func (s *deskSite) changeQuotas() {

@@ -56,7 +56,7 @@ func awaitRecorded(t *testing.T, c *harness.Cluster, node, backend string, state
 func TestHistorySurvivesRestartsInChromium(t *testing.T) {
 	t.Parallel()
 	cyrus.Require(t, "chromium")
-	c, be1, be2 := startPair(t)
+	c, be1, be2 := startPair(t, nil)
 	restartWith := func(node string, history []byte) {
 		check(t, c.Stop(node))
 		check(t, os.WriteFile(filepath.Join(c.Dir, node, "data", "pair-history.json"), history, 0o600))

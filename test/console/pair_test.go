@@ -19,17 +19,20 @@ import (
 )
 
 // startPair returns a site in which be1 has the user u1, and replicates to be2.
-func startPair(t *testing.T) (c *harness.Cluster, be1, be2 *cyrus.Node) {
+func startPair(t *testing.T, conf map[string][]string, settings ...string) (c *harness.Cluster, be1, be2 *cyrus.Node) {
 	n, err := loopback.Claim()
 	check(t, err)
 	t.Cleanup(func() { n.Release() })
-	o := cyrus.Options{Net: n, Backends: 2, Users: []string{}, LoginOf: map[string]string{"be1": "be1", "be2": "be2"}}
+	o := cyrus.Options{Net: n, Backends: 2, Users: []string{}, LoginOf: map[string]string{"be1": "be1", "be2": "be2"}, Conf: conf}
 	args, err := cyrus.ClusterArgs(o)
 	check(t, err)
 	for name := range o.LoginOf {
 		order, err := cyrus.OrderArgs(name)
 		check(t, err)
 		args = slices.Concat(args, []string{"--mupdate-backend", name + ":" + password + "=" + name + ".rig.test"}, order)
+	}
+	for _, setting := range settings {
+		args = append(args, "--set", setting)
 	}
 	c = harness.Start(t, harness.Options{Net: n, Args: args})
 
@@ -62,7 +65,7 @@ func startPair(t *testing.T) (c *harness.Cluster, be1, be2 *cyrus.Node) {
 func TestPairInChromium(t *testing.T) {
 	t.Parallel()
 	cyrus.Require(t, "chromium")
-	c, be1, be2 := startPair(t)
+	c, be1, be2 := startPair(t, nil)
 	f1 := logIn(t, c, "f1", url.Values{"user": {"cyrus"}, "password": {password}})
 	b := startBrowser(t)
 	b.open(link(t, c, "f1"))
