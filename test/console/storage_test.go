@@ -83,7 +83,7 @@ func TestBackupsAndSpaceInChromium(t *testing.T) {
 	check(t, os.Remove(filler))
 	f1.await("/backends", "partition-second "+disk+"\n      0 %")
 	check(t, be1.Stop())
-	f1.await("/", be1.Server+" is down. 1 user cannot read mail", "first power "+be1.Server+" off")
+	f1.await("/", be1.Server+" is down. 1 user cannot read mail", "IMAP fails from", "first power "+be1.Server+" off")
 	b.inspect("outage", f1.base+"/")
 
 	// The other coordinators still know the age of the backups.
