@@ -4,7 +4,7 @@ import "time"
 
 // GetPairHistory is served by package pairhistory.
 var GetPairHistory = Endpoint[None, []PairHistory]{Method: "GET", Path: "/v1/backends/replicas/protection", Access: AccessRead,
-	Summary: "List each pair's [state and lag](console.md#history-of-a-pair) for each minute of the last day."}
+	Summary: "List each pair's [state and lag](../guides/console.md#history-of-a-pair) for each minute of the last day."}
 
 // PairState is how well a pair protected its mail. A greater one is worse. The numbers are stored, and part of the API.
 type PairState int8

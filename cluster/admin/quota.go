@@ -10,7 +10,7 @@ import (
 
 // ListNearQuota is served by package nearquota.
 var ListNearQuota = Endpoint[None, NearQuota]{Method: "GET", Path: "/v1/quota/near", Access: AccessRead,
-	Summary: "List the [users near their quota](console.md#users-near-their-quota). Repeat it while a backend is `running`."}
+	Summary: "List the [users near their quota](../guides/console.md#users-near-their-quota). Repeat it while a backend is `running`."}
 
 // NearQuotaPercent is the usage from which a quota counts as nearly full.
 const NearQuotaPercent = 90
