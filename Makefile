@@ -1,7 +1,8 @@
 # `make help` lists the targets. Only Go is needed unless a target says otherwise.
 
 # Programs, tests and tools share these flags, because Go compiles all dependencies again for each variant.
-export GOFLAGS += -trimpath -tags=hashicorpmetrics
+# Debug information costs a fifth of the compiler's time, and neither programs nor tests are linked with it.
+export GOFLAGS += -trimpath -tags=hashicorpmetrics -gcflags=all=-dwarf=false
 export CGO_ENABLED = 0
 VERSION ?= $(shell sed -n 's/^const Version = "\(.*\)"/\1/p' internal/release/release.go)
 # git archive writes the commit into internal/release/COMMIT.
