@@ -32,7 +32,7 @@ exec "$@"
 // wait for one journal. Only a power cut shows a missing sync, and those tests have their own file systems.
 func init() {
 	if onDisk != "" {
-		testsPerCPU = 5 // they mostly wait for the product's timers, and parallel.Stagger delays starts on a busy machine
+		testsPerCPU = 3 // with more, the CPUs are overloaded and servers miss their timeouts
 		return
 	}
 
