@@ -87,7 +87,6 @@ func TestLeaderCarriesPrivateAnnotations(t *testing.T) {
 	s.fillAsPat(t, s.be1, "team", 3)
 	s.as(t, s.be1, "pat", "SELECT team", `STORE 1 ANNOTATION (/comment (value.priv "from the owner"))`)
 	s.as(t, s.be1, "sam.doe", "SELECT "+team, `STORE 2 ANNOTATION (/comment (value.priv "from a guest"))`)
-	noError(t, s.AwaitBackends(t.Context()))
 	s.AwaitEqual(t)
 
 	moveFirst := func(user, folder string) *imapline.Conn {

@@ -42,6 +42,7 @@ func startPairSite(t *testing.T, h harness.Options, o cyrus.Options) *pairSite {
 	o.Mupdate, o.Users = s.Addr("c1", "mupdate"), []string{}
 	rig := cyrus.Start(t, o)
 	s.be1, s.be2 = rig.Node("be1"), rig.Node("be2")
+	noError(t, s.AwaitBackends(t.Context()))
 	return s
 }
 
