@@ -53,7 +53,7 @@ func TestMovingUsersAndHungBackend(t *testing.T) {
 		check(t, err)
 		return lacks(string(out), to+": disk ")
 	})
-	f1.await("/backends", " free at ")
+	f1.await("/backends", "Free space", " free; ", " in all, read ")
 
 	writer, err := mupdateline.Login(c.Addr("c1", "mupdate"), "cyrus", password)
 	check(t, err)
