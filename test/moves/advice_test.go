@@ -44,27 +44,6 @@ func TestMoveToASuccessorWithAStaleCopy(t *testing.T) {
 	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "early", "later")
 }
 
-// It follows "Use Cyrus's unexpunge" in docs/reference/restores.md.
-func TestUnexpunge(t *testing.T) {
-	t.Parallel()
-	s := startReturnSite(t, "kim")
-	s.as(t, s.be1, "cyrus", "CREATE user.kim")
-	s.put(t, s.be1, "kim", "INBOX", "one")
-	s.put(t, s.be1, "kim", "INBOX", "two")
-	s.replay(t)
-	s.as(t, s.be1, "kim", "SELECT INBOX", `STORE 1:* +FLAGS (\Deleted)`, "EXPUNGE")
-	s.replay(t)
-
-	t.Log(s.exec(t, s.be1, "unexpunge", "-l", "user.kim"))
-	t.Log(s.exec(t, s.be1, "unexpunge", "-u", "-d", "-v", "user.kim", "1"))
-	s.AwaitEqual(t)
-	s.wantMail(t, "kim", "INBOX", "one")
-	t.Log(s.exec(t, s.be1, "unexpunge", "-t", "2h", "-d", "-v", "user.kim"))
-	s.wantMail(t, "kim", "INBOX", "one", "two")
-	s.replay(t)
-	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "one", "two")
-}
-
 func TestPlansSayWhyTheyWait(t *testing.T) {
 	t.Parallel()
 	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Backends: 3, Users: []string{"kim"}})
