@@ -35,6 +35,8 @@ func TestCopier(t *testing.T) {
 	t.Run("shared mailbox", s.testSharedCrashes)
 	t.Run("rescue", s.testRescue)
 	t.Run("scripts from before 3.6", s.testOldScripts)
+	t.Run("replacing a folder with new mail", s.testReplacingKeepsNewMail)
+	t.Run("duplicate before the switch", s.testDuplicateBeforeSwitch)
 	t.Run("duplicate unique ID", s.testDuplicateID)
 	t.Run("with an index", s.testIndexedMove)
 	t.Run("refusals with an index", s.testIndexedRefusals)

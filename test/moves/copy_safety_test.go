@@ -62,13 +62,11 @@ func (s *copySite) testFolderInCopy(t *testing.T) {
 }
 
 // A rejoin gives the old server's folder the successor's higher last UID, behind which no rescue would find a new message.
-func TestReplacingKeepsAFolderThatHasNewMail(t *testing.T) {
-	t.Parallel()
+func (s *copySite) testReplacingKeepsNewMail(t *testing.T) {
 	if !cyrus.AtLeast(t, 3, 6) {
 		t.Skip("this Cyrus may ignore SINCE_MODSEQ")
 	}
-	s := startCopySite(t, false)
-	root, c := s.small(t, "kim"), s.open(t, s.be1, s.be2).Source
+	root, c := s.small(t, "lou"), s.open(t, s.be1, s.be2).Source
 	for _, delivered := range []bool{true, false} {
 		old, err := c.Folder(t.Context(), root)
 		noError(t, err)
@@ -76,7 +74,7 @@ func TestReplacingKeepsAFolderThatHasNewMail(t *testing.T) {
 		goal.LastUID, goal.ModSeq = old.LastUID+cyrussync.UIDGap, old.ModSeq+cyrussync.UIDGap
 		want := goal.LastUID
 		if delivered {
-			s.fill(t, s.be1, "kim", "INBOX", "kim.late", 1)
+			s.fill(t, s.be1, "lou", "INBOX", "lou.late", 1)
 			want = old.LastUID + 1
 		}
 

@@ -10,25 +10,28 @@ import (
 	"murder/test/kit/safety"
 )
 
-// Without a copy before the switch, there would be nothing for the replica to receive.
-func TestPlainMoveWaitsForTheReplica(t *testing.T) {
-	t.Parallel()
-	s := startDeletionSite(t)
-	s.logFor(t, s.be2, s.be3)
-	s.declareAsync(t, s.be2.Server, s.be3.Server)
-	u := s.user(t, s.be1)
-	s.feed(t, s.be2, s.be3)
-	held := s.at(t, u, moment{link: fromCluster, text: "DEPTH infinity"}, func() { s.wantMessages(t, s.be3, u.Root(), 3) })
-	s.await(t, s.begin(t, 1, u.Name, "--plain"), move.PlanDone)
-	held.await(t)
-}
-
-func TestFailoverInASwitchRestoresNoRight(t *testing.T) {
+// be3 is the replica of be2, to which users move from be1.
+func TestSwitchToAReplicatedBackend(t *testing.T) {
 	t.Parallel()
 	s := startDeletionSite(t)
 	s.logFor(t, s.be2, s.be3)
 	s.declareAsync(t, s.be2.Server, s.be3.Server)
 	stopFeed := s.feed(t, s.be2, s.be3)
+
+	t.Run("a plain move waits for the replica", s.testPlainMoveWaits)
+	t.Run("a failover restores no right", func(t *testing.T) { s.testFailoverInSwitch(t, stopFeed) })
+}
+
+// Without a copy before the switch, there would be nothing for the replica to receive.
+func (s deletionSite) testPlainMoveWaits(t *testing.T) {
+	u := s.user(t, s.be1)
+	held := s.at(t, u, moment{link: fromCluster, text: "DEPTH infinity"}, func() { s.wantMessages(t, s.be3, u.Root(), 3) })
+	s.await(t, s.begin(t, 1, u.Name, "--plain"), move.PlanDone)
+	held.await(t)
+	s.awaitCleanup(t, u.Name) // or its commands could fire the trigger of the next test
+}
+
+func (s deletionSite) testFailoverInSwitch(t *testing.T, stopFeed func()) {
 	u := s.user(t, s.be1, "work")
 	work := u.Root() + ".work"
 	s.admin(t, s.be1, "SETACL "+work+" ida lr")

@@ -80,9 +80,7 @@ func TestDeleteCopyKeepsAnotherCopysFiles(t *testing.T) {
 }
 
 // A move can wait a long time for its turn to switch.
-func TestSwitchFindsANewDuplicateID(t *testing.T) {
-	t.Parallel()
-	s := startCopySite(t, false)
+func (s *copySite) testDuplicateBeforeSwitch(t *testing.T) {
 	for user, order := range map[string][2]string{"a": {"user.a.own", "twin-a"}, "b": {"twin-b", "user.b.own"}} {
 		root, p := s.small(t, user), s.open(t, s.be1, s.be2)
 		s.run(t, s.be1, "cyrus", "CREATE "+order[0]+withID(user))

@@ -29,11 +29,12 @@ import (
 func TestHold(t *testing.T) {
 	t.Parallel()
 	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 2, Args: []string{"--set", "move.settle=2s", "--set", "move.retry_delay=1s"}},
-		cyrus.Options{Users: []string{"u1", "u2", "u3", "u4", "u5", "u6", "u7"}, Conf: map[string][]string{"": {"sieve_maxscripts: 10000"}}})
+		cyrus.Options{Users: []string{"u1", "u2", "u3", "u4", "u5", "u6", "u7", "u8"}, Conf: map[string][]string{"": {"sieve_maxscripts: 10000"}}})
 	t.Run("IMAP clients and an MTA", s.testClients)
 	t.Run("fifty deliveries a second", s.testDeliveries)
 	t.Run("POP3 and ManageSieve", s.testPOP3AndSieve)
 	t.Run("a user's first ManageSieve session", s.testFirstSieveSession)
+	t.Run("a retry after the move is stored once", s.testRetryAfterMove)
 	t.Run("pushes in every step", s.testPushes)
 	t.Run("a frontend hangs and dies", s.testLostFrontend)
 }

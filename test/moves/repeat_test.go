@@ -83,18 +83,16 @@ func TestRetryIsStoredOnceAfterFailovers(t *testing.T) {
 	s.wantMail(t, "lee", "sales", "shared")
 }
 
-func TestRetryIsStoredOnceAfterAMove(t *testing.T) {
-	t.Parallel()
-	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim"}})
-	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+func (s *pairSite) testRetryAfterMove(t *testing.T) {
+	s.as(t, s.be1, "cyrus", "CREATE user.u8")
 	s.AwaitEqual(t)
 
 	text := queueEntry("A", "moved")
-	s.send(t, "f1", text, 0, "kim")
-	s.ctl(t, "move", "user", "kim", "--to", s.be2.Server, "--yes")
+	s.send(t, "f1", text, 0, "u8")
+	s.ctl(t, "move", "user", "u8", "--to", s.be2.Server, "--yes", "--now")
 	s.AwaitEqual(t)
-	s.send(t, "f1", text, 1, "kim")
-	s.wantMail(t, "kim", "INBOX", "moved")
+	s.send(t, "f1", text, 1, "u8")
+	s.wantMail(t, "u8", "INBOX", "moved")
 }
 
 // A copy that was stored without an acknowledgment may be missing on the replica.
