@@ -11,8 +11,6 @@ import (
 
 	"murder/internal/mbox"
 	"murder/mupdate"
-	"murder/test/cyrus"
-	"murder/test/kit/harness"
 	"murder/test/kit/safety"
 )
 
@@ -161,18 +159,4 @@ func TestDiscardKeepsFoldersWithOneDirectory(t *testing.T) {
 	s.refused(t, "user.kim.work", "backend", "return", s.be1.Server, "--discard", "--yes")
 	s.wantCopies(t, s.be1, "lee", "INBOX.work", 1, "private")
 	s.wantMail(t, "kim", "INBOX.work")
-}
-
-func TestUndeleteGivesTheRightsToTheNewOwner(t *testing.T) {
-	t.Parallel()
-	// Without conversations, with which Cyrus 3.2 undeletes nothing (mailbox.c, mailbox_rename_copy).
-	s := returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"jane", "boss"}, NoPush: true})}
-	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.work", "CREATE user.boss")
-	s.put(t, s.be1, "jane", "INBOX.work", "earlier")
-	s.as(t, s.be1, "cyrus", "SETACL user.jane cyrus x", "DELETE user.jane", "CREATE user.jane")
-	s.ctl(t, "mailbox", "undelete", "jane", "--to", "user.boss.Jane", "--yes")
-	s.AwaitEqual(t)
-	s.wantNoAccess(t, "jane", "user.boss.Jane")
-	s.wantNoAccess(t, "jane", "user.boss.Jane.work")
-	s.wantMail(t, "boss", "INBOX.Jane.work", "earlier")
 }

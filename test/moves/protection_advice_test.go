@@ -11,15 +11,8 @@ import (
 	"murder/test/kit/harness"
 )
 
-func TestAdviceAfterAProtectedBackendFails(t *testing.T) {
-	t.Parallel()
-	requireBarriers(t)
-	s := startModeSite(t, 1, "require")
-	s.be1.Kill()
-
-	// After the failover, the leader has no measurement, like one that has just been elected.
-	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")
-	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+// After the failover, the leader has no measurement, like one that has just been elected.
+func (s modeSite) testAdviceAfterFailover(t *testing.T) {
 	pairAwait(t, "be1 is no longer measured", func() error {
 		list, _ := pairGet(t, s.pairSite, failover.ListPairs)
 		return pairCheck(len(list) > 0 && list[0].Lag == nil, list)

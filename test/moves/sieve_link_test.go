@@ -25,24 +25,11 @@ func startVacation(t *testing.T, n *cyrus.Node, user string) (end func()) {
 	return func() { sieve(`SETACTIVE "usual"`) }
 }
 
-func TestFailoverKeepsAnOlderScriptActive(t *testing.T) {
-	t.Parallel()
-	s := startReturnSite(t, "jane")
-	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.filed")
-	endVacation := startVacation(t, s.be1, "jane")
-	s.replay(t)
-	endVacation()
-	s.replay(t)
-	s.failOver(t)
-	s.deliver(t, "jane", "after", 250)
-	s.wantMail(t, "jane", "INBOX.filed", "after")
-}
-
-// Meanwhile kim replaces a script and deactivates it. That one must stay inactive.
+// Meanwhile kim replaces a script and deactivates it. That one must stay inactive. lee returns to an older script.
 func TestFailoverKeepsARenamedScriptActive(t *testing.T) {
 	t.Parallel()
-	s := startReturnSite(t, "jane", "kim")
-	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.filed", "CREATE user.kim")
+	s := startReturnSite(t, "jane", "kim", "lee")
+	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.filed", "CREATE user.kim", "CREATE user.lee", "CREATE user.lee.filed")
 	for _, activate := range []string{`SETACTIVE "drop"`, `SETACTIVE ""`} {
 		_, err := mailuser.User{Name: "kim"}.Sieve(s.be1.Addr(cyrus.SievePort), "PUTSCRIPT \"drop\" {8+}\r\ndiscard;", activate)
 		noError(t, err)
@@ -50,7 +37,9 @@ func TestFailoverKeepsARenamedScriptActive(t *testing.T) {
 	}
 
 	startVacation(t, s.be1, "jane")()
+	endVacation := startVacation(t, s.be1, "lee")
 	s.replay(t)
+	endVacation()
 	_, err := mailuser.User{Name: "jane"}.Sieve(s.be1.Addr(cyrus.SievePort), `RENAMESCRIPT "usual" "other"`)
 	noError(t, err)
 	s.replay(t)
@@ -65,8 +54,10 @@ func TestFailoverKeepsARenamedScriptActive(t *testing.T) {
 	}
 
 	s.failOver(t)
-	s.deliver(t, "jane", "after", 250)
-	s.wantMail(t, "jane", "INBOX.filed", "after")
+	for _, user := range []string{"jane", "lee"} {
+		s.deliver(t, user, "after-"+user, 250)
+		s.wantMail(t, user, "INBOX.filed", "after-"+user)
+	}
 	s.deliver(t, "kim", "kept", 250)
 	s.wantMail(t, "kim", "INBOX", "kept")
 }

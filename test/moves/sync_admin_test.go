@@ -169,21 +169,26 @@ func TestProtectionCoversWhatWasNeverLogged(t *testing.T) {
 	wantText(t, manageSieve(t, s.be2, "kim", "LISTSCRIPTS"), `"filter" ACTIVE`)
 }
 
-func TestRenamedUserKeepsSubscriptionsInAFailover(t *testing.T) {
+// The backend dies just after two users were renamed.
+func TestFailoverOfAProtectedBackend(t *testing.T) {
 	t.Parallel()
 	s := startModeSite(t, 1, "require")
-	s.as(t, s.be1, "cyrus", "CREATE user.lee")
-	for _, user := range []string{"kim", "lee"} {
+	for _, user := range []string{"pat", "lee"} {
+		s.as(t, s.be1, "cyrus", "CREATE user."+user)
 		s.as(t, s.be1, user, "CREATE INBOX.lists", "SUBSCRIBE INBOX.lists")
 	}
-	s.as(t, s.be1, "cyrus", "RENAME user.kim user.ann")
+	s.as(t, s.be1, "cyrus", "RENAME user.pat user.ann")
 	s.awaitReplicated(t)
-
 	s.ctl(t, "mailbox", "rename", "lee", "max", "--yes")
+
 	s.be1.Kill()
 	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	for _, user := range []string{"ann", "max"} {
-		wantText(t, s.as(t, s.be2, user, `LSUB "" *`), "INBOX.lists")
-	}
+
+	t.Run("renamed users keep their subscriptions", func(t *testing.T) {
+		for _, user := range []string{"ann", "max"} {
+			wantText(t, s.as(t, s.be2, user, `LSUB "" *`), "INBOX.lists")
+		}
+	})
+	t.Run("advice", s.testAdviceAfterFailover)
 }

@@ -13,7 +13,7 @@ import (
 
 func startUndeleteSite(t *testing.T, conf ...string) returnSite {
 	return returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1},
-		cyrus.Options{Users: []string{"jane", "boss"}, NoPush: true, Conf: map[string][]string{"": conf}})}
+		cyrus.Options{Users: []string{"jane", "boss", "pat", "lead"}, NoPush: true, Conf: map[string][]string{"": conf}})}
 }
 
 // The old directory layout is that of every user from before Cyrus 3.6.
@@ -32,10 +32,27 @@ func TestUndeleteInstallsNoScriptForAnotherUser(t *testing.T) {
 	s.wantMail(t, "boss", "INBOX.Jane", "earlier")
 }
 
-// No deleted inbox shows that the name has had another owner.
-func TestUndeleteKeepsARenamedUsersFolderPrivate(t *testing.T) {
+// The site has no conversations, with which Cyrus 3.2 undeletes nothing (mailbox.c, mailbox_rename_copy).
+func TestUndeleteKeepsOwnersApart(t *testing.T) {
 	t.Parallel()
 	s := startUndeleteSite(t)
+	t.Run("the new owner gets the rights", s.testUndeleteForNewOwner)
+	t.Run("a renamed user's folder stays private", s.testUndeleteAfterRename)
+}
+
+func (s returnSite) testUndeleteForNewOwner(t *testing.T) {
+	s.as(t, s.be1, "cyrus", "CREATE user.pat", "CREATE user.pat.work", "CREATE user.lead")
+	s.put(t, s.be1, "pat", "INBOX.work", "earlier")
+	s.as(t, s.be1, "cyrus", "SETACL user.pat cyrus x", "DELETE user.pat", "CREATE user.pat")
+	s.ctl(t, "mailbox", "undelete", "pat", "--to", "user.lead.Pat", "--yes")
+	s.AwaitEqual(t)
+	s.wantNoAccess(t, "pat", "user.lead.Pat")
+	s.wantNoAccess(t, "pat", "user.lead.Pat.work")
+	s.wantMail(t, "lead", "INBOX.Pat.work", "earlier")
+}
+
+// No deleted inbox shows that the name has had another owner.
+func (s returnSite) testUndeleteAfterRename(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.Pay")
 	s.put(t, s.be1, "jane", "INBOX.Pay", "private")
 	validity := int64(s.statusItem(t, s.be1, "jane", "INBOX.Pay", "UIDVALIDITY"))
