@@ -45,17 +45,14 @@ func TestFailedFlushDefersMail(t *testing.T) {
 
 	s.replica.watch(t)
 	s.wantProtected(t, "flushed")
-}
 
-func TestRestartedCoordinatorStillNeedsTheFlush(t *testing.T) {
-	t.Parallel()
-	s := startPowerSite(t, "btrfs", "require", true)
+	// A restarted coordinator still needs the flush, although the agent cannot report that.
 	noError(t, s.Kill("a"+s.be2.Name))
 	noError(t, s.Kill("c1"))
 	noError(t, s.Start("c1"))
 
 	pairAwait(t, "the flush fails", func() error {
-		s.deliver(t, "kim", "unflushed", 451)
+		s.deliver(t, "kim", "restarted", 451)
 		out, _ := s.Murderctl(t.Context(), s.at, "doctor", "-o", "json") // the output decides
 		return pairCheck(strings.Contains(string(out), "cannot flush the disks of "+s.be2.Server), string(out))
 	})

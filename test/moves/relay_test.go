@@ -306,12 +306,21 @@ func TestRelayOnEachRelease(t *testing.T) {
 	}
 }
 
-// An operator has changed mupdate_password, and has forgotten sync_password.
-func TestRelayReportsAWrongPassword(t *testing.T) {
+func TestMisconfiguredPair(t *testing.T) {
 	t.Parallel()
 	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true})
-	noError(t, s.be1.Extend(strings.Replace(s.imapdConf, "MUPDATE_PASSWORD", "outdated", 1), s.cyrusConf))
-	noError(t, s.be1.Restart())
-	s.wantDoctor(t, "check sync_password")
-	s.wantChecked(t, "check sync_password")
+
+	t.Run("a switchover needs a way back", func(t *testing.T) {
+		noError(t, s.be1.Extend(s.imapdConf, strings.Replace(s.cyrusConf, "csync", "# csync", 1)))
+		noError(t, s.be1.Restart())
+		s.refused(t, "could not become the replica", "backend", "switch-over", s.be1.Server, "--yes", "--now")
+	})
+
+	// An operator has changed mupdate_password, and has forgotten sync_password.
+	t.Run("a wrong password is reported", func(t *testing.T) {
+		noError(t, s.be1.Extend(strings.Replace(s.imapdConf, "MUPDATE_PASSWORD", "outdated", 1), s.cyrusConf))
+		noError(t, s.be1.Restart())
+		s.wantDoctor(t, "check sync_password")
+		s.wantChecked(t, "check sync_password")
+	})
 }

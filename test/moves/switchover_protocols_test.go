@@ -9,17 +9,13 @@ import (
 	"testing"
 
 	"murder/test/cyrus"
-	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"
 )
 
 // A POP3 or ManageSieve session that stayed at the old server would write to a replica.
-func TestSwitchoverEndsPOP3AndSieveSessions(t *testing.T) {
-	t.Parallel()
-	s := &switchSite{relaySite: startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"jane"}})}
-	s.active, s.standby = s.be1, s.be2
-	s.as(t, s.be1, "cyrus", "CREATE user.jane")
-	s.deliver(t, "jane", "kept", 250)
+func (s *switchSite) testSessionsEnd(t *testing.T) {
+	s.as(t, s.active, "cyrus", "CREATE user.kim")
+	s.deliver(t, "kim", "kept", 250)
 	open := func(service string, commands ...string) lineSession {
 		t.Helper()
 		c, err := dialLines(s.Addr("f1", service))
@@ -30,10 +26,10 @@ func TestSwitchoverEndsPOP3AndSieveSessions(t *testing.T) {
 		}
 		return c
 	}
-	login := `AUTHENTICATE "PLAIN" "` + base64.StdEncoding.EncodeToString([]byte("\x00jane\x00labpass")) + `"`
+	login := `AUTHENTICATE "PLAIN" "` + base64.StdEncoding.EncodeToString([]byte("\x00kim\x00labpass")) + `"`
 	put := func(name string) string { return fmt.Sprintf("PUTSCRIPT %q {7+}\r\nkeep;\r\n", name) }
 	open("sieve", "", login, put("before"), "LOGOUT") // see testFirstSieveSession
-	pop, sieve := open("pop3", "", "USER jane", "PASS labpass", "DELE 1"), open("sieve", "", login)
+	pop, sieve := open("pop3", "", "USER kim", "PASS labpass", "DELE 1"), open("sieve", "", login)
 
 	if status := s.finish(t, s.start(t)); !status.Switched {
 		t.Fatalf("no switchover: %+v", status)
@@ -43,11 +39,11 @@ func TestSwitchoverEndsPOP3AndSieveSessions(t *testing.T) {
 			t.Errorf("an open session got %q, want %s", status, want)
 		}
 	}
-	if status, _ := open("pop3", "", "USER jane", "PASS labpass").ask("STAT"); !strings.HasPrefix(status, "+OK 1 ") {
+	if status, _ := open("pop3", "", "USER kim", "PASS labpass").ask("STAT"); !strings.HasPrefix(status, "+OK 1 ") {
 		t.Errorf("STAT after a DELE without QUIT: %q", status)
 	}
 	open("sieve", "", login, put("after"), "LOGOUT")
-	scripts, err := mailuser.User{Name: "jane"}.Sieve(s.be2.Addr(cyrus.SievePort), "LISTSCRIPTS")
+	scripts, err := mailuser.User{Name: "kim"}.Sieve(s.active.Addr(cyrus.SievePort), "LISTSCRIPTS")
 	noError(t, err)
 	wantText(t, scripts, `"before"`)
 	wantText(t, scripts, `"after"`)

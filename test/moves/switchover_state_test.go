@@ -61,11 +61,15 @@ func TestSwitchoverKeepsWhatIsOutsideMailboxes(t *testing.T) {
 	}
 }
 
-// Debian's cyrus.conf runs cyr_expire at each start, on a replica too.
-func TestSwitchoverAfterJobsOnTheReplica(t *testing.T) {
+func TestSwitchoverThereAndBack(t *testing.T) {
 	t.Parallel()
-	s := &switchSite{relaySite: startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"jane"}})}
+	s := &switchSite{relaySite: startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"jane", "kim"}})}
 	s.active, s.standby = s.be1, s.be2
+	_ = t.Run("after jobs on the replica", s.testJobsOnTheReplica) && t.Run("POP3 and ManageSieve sessions end", s.testSessionsEnd)
+}
+
+// Debian's cyrus.conf runs cyr_expire at each start, on a replica too.
+func (s *switchSite) testJobsOnTheReplica(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "CREATE user.jane")
 	folders := []string{"INBOX.expired", "INBOX.purged"}
 	for _, folder := range folders {

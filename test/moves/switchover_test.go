@@ -256,11 +256,3 @@ func TestSwitchoverRefusedAndCanceledOnRelease312(t *testing.T) {
 	s.awaitReplicated(t)
 	s.wantCopies(t, s.be1, "jane", "INBOX", 1, "after")
 }
-
-func TestSwitchoverNeedsAWayBack(t *testing.T) {
-	t.Parallel()
-	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{})
-	noError(t, s.be1.Extend(s.imapdConf, strings.Replace(s.cyrusConf, "csync", "# csync", 1)))
-	noError(t, s.be1.Restart())
-	s.refused(t, "could not become the replica", "backend", "switch-over", s.be1.Server, "--yes", "--now")
-}

@@ -9,11 +9,15 @@ import (
 	"murder/test/cyrus"
 )
 
-// No sync log has these changes of an operator.
-
-func TestSyncAfterDeleteCopyOnTheReplica(t *testing.T) {
+// No sync log has these changes of an operator. Each case leaves the pair protected, and looks for its own event.
+func TestSyncAfterUnloggedRepairs(t *testing.T) {
 	t.Parallel()
 	s := startModeSite(t, 1, "require")
+	_ = t.Run("a mailbox enters the map", s.testRestoredRecord) && t.Run("delete-copy on the replica", s.testDeletedCopy) &&
+		t.Run("new address of the replica", s.testNewAddress)
+}
+
+func (s modeSite) testDeletedCopy(t *testing.T) {
 	s.wantProtected(t, "before")
 
 	s.ctl(t, "mailbox", "delete-copy", "user.kim", "--at", s.be2.Server, "--yes")
@@ -22,9 +26,7 @@ func TestSyncAfterDeleteCopyOnTheReplica(t *testing.T) {
 	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "before")
 }
 
-func TestSyncOfAMailboxThatEntersTheMap(t *testing.T) {
-	t.Parallel()
-	s := startModeSite(t, 1, "require")
+func (s modeSite) testRestoredRecord(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "CREATE team", "SETACL team anyone lrp", "SETACL team cyrus lrx")
 	s.resend(t, "+team", "old")
 	s.ctl(t, "mailbox", "remove-record", "team", "--yes")
@@ -36,10 +38,8 @@ func TestSyncOfAMailboxThatEntersTheMap(t *testing.T) {
 	s.wantCopies(t, s.be2, "kim", "team", 1, "old")
 }
 
-func TestSyncAfterANewAddressOfTheReplica(t *testing.T) {
-	t.Parallel()
-	s := startModeSite(t, 1, "require")
-	s.wantProtected(t, "before")
+func (s modeSite) testNewAddress(t *testing.T) {
+	s.wantProtected(t, "old-address")
 
 	s.ctl(t, "backend", "set", s.be2.Server, "--imap", strconv.Itoa(cyrus.IMAPPort))
 	s.wantEvent(t, "because its replica has another address")
