@@ -82,6 +82,7 @@ func (s *zoneSite) awaitReplicas(t *testing.T, backends ...*cyrus.Node) {
 }
 
 func TestZone(t *testing.T) {
+	t.Parallel()
 	s := startZoneSite(t)
 	s.wantActive(t, s.be1, s.be3)
 	s.awaitReplicas(t, s.be1, s.be3)
