@@ -12,7 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backup/mailbackup"
+	"murder/cluster/pairs/failover"
 	"murder/cluster/pairs/pairstatus"
 	"murder/internal/mailrepo"
 	"murder/internal/objstore"
@@ -146,11 +148,12 @@ func (s *site) startBackends(t testing.TB, o cyrus.Options, pair bool) {
 func (s *site) awaitReplicated(t testing.TB) {
 	t.Helper()
 	now := time.Now()
+	client := must[*admin.Client](t)(s.Admin(s.at))
+	defer client.Close()
+
 	wait.Until(t, patience, "the replica has everything", func() bool {
-		var pairs []pairstatus.Status
-		out, _ := s.Murderctl(t.Context(), s.at, "backend", "replica", "list", "-o", "json")
-		return json.Unmarshal(out, &pairs) == nil &&
-			slices.ContainsFunc(pairs, func(p pairstatus.Status) bool { return p.Lag != nil && p.Lag.Reached.After(now) })
+		pairs, err := failover.ListPairs.Do(t.Context(), client)
+		return err == nil && slices.ContainsFunc(pairs, func(p pairstatus.Status) bool { return p.Lag != nil && p.Lag.Reached.After(now) })
 	})
 }
 
