@@ -68,6 +68,7 @@ func (s *site) isOld(t *testing.T, n *cyrus.Node, backupNode string) bool {
 }
 
 func TestStoppedBackupsAreNoticed(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{Coordinators: 3, BackupNodes: []string{"c3"}, Settings: []string{"backup.mail.every=8s"}})
 	s.create(t, s.be1, "u1")
 	s.create(t, s.be2, "u2")
@@ -104,6 +105,7 @@ func (s *site) packOf(t *testing.T, user string) string {
 }
 
 func TestCorruptBackupsAreNamedAndRepaired(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{})
 	for _, name := range []string{"u1", "u2", "u3"} {
 		s.create(t, s.be1, name)

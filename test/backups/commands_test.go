@@ -15,6 +15,7 @@ import (
 )
 
 func TestInitRunAndList(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{Uninitialized: true})
 	s.create(t, s.be1, "u1")
 	s.create(t, s.be2, "u2")
@@ -63,6 +64,7 @@ func TestInitRunAndList(t *testing.T) {
 }
 
 func TestRunOutlivesItsClientAndGivesWay(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{})
 	s.create(t, s.be1, "u1")
 	s.create(t, s.be2, "u2")

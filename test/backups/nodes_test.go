@@ -29,6 +29,7 @@ func (s *site) reconfigure(t testing.TB, id, key, value string) {
 }
 
 func TestMovedMailIsNotFetchedAgain(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{Pair: true, Settings: []string{"c1/backup.mail.backends=be1,be3", "move.settle=0s"},
 		Cyrus: cyrus.Options{Backends: 3, Conf: map[string][]string{"": {"allowusermoves: yes"}}}})
 	be3 := s.rig.Node("be3")
@@ -61,6 +62,7 @@ func TestMovedMailIsNotFetchedAgain(t *testing.T) {
 }
 
 func TestEachNodeBacksUpItsBackends(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{Coordinators: 3, BackupNodes: []string{"c2", "c3"},
 		Settings: []string{"c2/backup.mail.backends=be1", "c3/backup.mail.backends=be2", "move.settle=0s"}})
 	s.create(t, s.be1, "u1")
@@ -102,6 +104,7 @@ func TestEachNodeBacksUpItsBackends(t *testing.T) {
 }
 
 func TestRebuiltClusterKeepsTheBackups(t *testing.T) {
+	t.Parallel()
 	lost := startSite(t, siteOptions{})
 	lost.create(t, lost.be1, "u1")
 	lost.backUp(t)

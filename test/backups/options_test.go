@@ -11,6 +11,7 @@ import (
 
 // The default domain has another jane.doe. Cyrus reports no immediate deletion, so the map keeps a deleted folder's record.
 func TestRestoreWithVirtualDomainsAndImmediateDeletion(t *testing.T) {
+	t.Parallel()
 	const jane, namesake = "jane.doe@x.test", "jane.doe"
 	s := startSite(t, siteOptions{
 		Settings: []string{"namespace.virtdomains=true", "namespace.defaultdomain=rig.test"},
@@ -41,6 +42,7 @@ func TestRestoreWithVirtualDomainsAndImmediateDeletion(t *testing.T) {
 }
 
 func TestRunNamesTheCommandForAnUnreportedDeletion(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{Cyrus: cyrus.Options{Conf: map[string][]string{"": {"delete_mode: immediate"}}}})
 	s.as(t, s.be1, "cyrus", "CREATE user.u1", "CREATE user.u1.old")
 	s.backUp(t)

@@ -36,6 +36,7 @@ func (s *site) restoreFromBothNodes(t *testing.T) {
 }
 
 func TestRestoreOfAPart(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{})
 	s.as(t, s.be1, "cyrus", "CREATE user.u1", "CREATE user.u2")
 

@@ -22,6 +22,7 @@ import (
 const expungeAll = `STORE 1:* +FLAGS.SILENT (\Deleted)`
 
 func TestRestoreAPairOnAnotherBackend(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{Pair: true, Coordinators: 2, Cyrus: cyrus.Options{Backends: 3, HTTP: true, BackgroundPush: true}})
 	be3 := s.rig.Node("be3")
 	s.at = "c2" // which forwards
@@ -95,6 +96,7 @@ func TestRestoreAPairOnAnotherBackend(t *testing.T) {
 }
 
 func TestRestoreAReinstalledPairTwice(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{Pair: true})
 	u1 := s.createSaved(t, s.be1, "u1")
 	s.deliver(t, "large", 400_000, "u1")
@@ -142,6 +144,7 @@ func (s *site) interrupt(t *testing.T, args ...string) {
 }
 
 func TestRestoreAddsOnlyWhatIsLacking(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{Cyrus: cyrus.Options{HTTP: true}})
 	s.create(t, s.be1, "u1")
 	wantText(t, calendar(t, s.be1, "MKCALENDAR", "work/", ""), "201")
@@ -244,6 +247,7 @@ func TestRestoreContinuesAfterAKill(t *testing.T) {
 }
 
 func TestRestoreKeepsOwnersApart(t *testing.T) {
+	t.Parallel()
 	s := startSite(t, siteOptions{})
 	s.as(t, s.be1, "cyrus", "CREATE user.u1", "CREATE user.u2", "CREATE user.u3")
 	s.deliver(t, "private", 500, "u1", "u2")
@@ -283,6 +287,7 @@ func TestRestoreKeepsOwnersApart(t *testing.T) {
 }
 
 func TestRestoreAfterTheLossOfEveryHost(t *testing.T) {
+	t.Parallel()
 	s3 := startBucket(t)
 	old := startSite(t, siteOptions{Settings: s3.settings()})
 	u1, u2 := old.createSaved(t, old.be1, "u1"), old.createSaved(t, old.be2, "u2")
