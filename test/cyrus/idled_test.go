@@ -12,11 +12,15 @@ import (
 	"murder/internal/backendcheck"
 )
 
-func TestCheckFindsMissingIdled(t *testing.T) {
+func TestCheckFindsMissingParts(t *testing.T) {
 	t.Parallel()
 	m := newDocumented(t, 1, "--set", "f1/pop3.listen=[]")
+	ok(t, signOn(t, m.Node("be1"), m.Admin()), "CREATE user.u1")
+	_ = t.Run("spool", m.testUnmountedSpool) && t.Run("idled", m.testMissingIdled)
+}
+
+func (m *murder) testMissingIdled(t *testing.T) {
 	be := m.Node("be1")
-	ok(t, signOn(t, be, m.Admin()), "CREATE user.u1")
 	check := func(want backendcheck.Status, advice string) {
 		t.Helper()
 		results := m.checkBackend(t, "c1").Results

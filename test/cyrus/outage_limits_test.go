@@ -78,11 +78,8 @@ func TestReloadWithWrongPassword(t *testing.T) {
 	}
 }
 
-func TestCheckFindsUnmountedSpool(t *testing.T) {
-	t.Parallel()
-	m := newDocumented(t, 1, "--set", "f1/pop3.listen=[]")
+func (m *murder) testUnmountedSpool(t *testing.T) {
 	be := m.Node("be1")
-	ok(t, signOn(t, be, m.Admin()), "CREATE user.u1")
 	check := func(want backendcheck.Status) {
 		t.Helper()
 		results := m.checkBackend(t, "f1").Results

@@ -9,14 +9,18 @@ import (
 	"testing"
 )
 
-// COMPRESS with programs that are not ours: zlib itself by way of Python, which keeps its window from flush to
-// flush, and mupdatetest.
-func TestCompression(t *testing.T) {
+func TestMupdatetest(t *testing.T) {
 	t.Parallel()
 	m := newMurder(t, Options{Backends: 1})
+	ok(t, signOn(t, m.Node("be1"), m.Admin()), "CREATE user.u1")
+	t.Run("compression", m.testCompression)
+	t.Run("mechanisms", m.testMechanisms)
+}
+
+// COMPRESS with programs that are not ours: zlib itself by way of Python, which keeps its window from flush to
+// flush, and mupdatetest.
+func (m *murder) testCompression(t *testing.T) {
 	m.ours(t)
-	be1 := m.Node("be1")
-	ok(t, signOn(t, be1, m.Admin()), "CREATE user.u1")
 	for _, addr := range []string{m.nodes[0], m.nodes[len(m.nodes)-1]} {
 		host, port, err := net.SplitHostPort(addr)
 		if err != nil {
@@ -37,11 +41,8 @@ func TestCompression(t *testing.T) {
 }
 
 // M5. mupdatetest signs on with every mechanism and works by hand, with quoted strings.
-func TestMupdatetest(t *testing.T) {
-	t.Parallel()
-	m := newMurder(t, Options{Backends: 1})
+func (m *murder) testMechanisms(t *testing.T) {
 	be1 := m.Node("be1")
-	ok(t, signOn(t, be1, m.Admin()), "CREATE user.u1")
 	for _, addr := range m.nodes {
 		host, port, _ := strings.Cut(addr, ":")
 		for _, mech := range []string{"PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", ""} {
