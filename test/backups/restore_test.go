@@ -206,7 +206,8 @@ func TestRestoreAddsOnlyWhatIsLacking(t *testing.T) {
 
 func TestRestoreContinuesAfterAKill(t *testing.T) {
 	const count = 2100 // three parts
-	s := startSite(t, siteOptions{})
+
+	s := startSite(t, siteOptions{Cyrus: cyrus.Options{TempDir: onDisk}}) // the restore must take time
 	s.as(t, s.be1, "cyrus", "CREATE user.u1")
 	c := must[*imapline.Conn](t)(mailuser.User{Name: "u1"}.Login(s.be1.Addr(cyrus.IMAPPort)))
 	defer c.Close()

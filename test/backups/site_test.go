@@ -26,6 +26,9 @@ import (
 	"murder/test/kit/wait"
 )
 
+// onDisk is the TempDir of a rig that must not be in memory.
+var onDisk = cyrus.RunInMemory()
+
 func TestMain(m *testing.M) { harness.Main(m) }
 
 const patience = 3 * time.Minute

@@ -2,46 +2,13 @@
 
 package moves
 
-import (
-	"log"
-	"os"
-	"os/exec"
-	"slices"
-	"strings"
-	"syscall"
-
-	"murder/test/cyrus"
-	"murder/test/kit/harness"
-)
-
-// diskVariable is set while the temporary files are in memory. It has the directory that they would be in otherwise.
-const diskVariable = "MURDER_DISK"
+import "murder/test/cyrus"
 
 // onDisk is the TempDir of a rig that must not be in memory.
-var onDisk = os.Getenv(diskVariable)
+var onDisk = cyrus.RunInMemory()
 
-// The mount is private, so it ends with the last process even after a kill. All runs share the empty directory.
-const inMemoryScript = `
-export TMPDIR=${TMPDIR:-/tmp}/mem
-mkdir -p "$TMPDIR"
-mount -t tmpfs -o mode=1777 tests "$TMPDIR"
-exec "$@"
-`
-
-// init runs the tests again with their temporary files in memory. Cyrus syncs every change several times, and on a disk all sites
-// wait for one journal. Only a power cut shows a missing sync, and those tests have their own file systems.
 func init() {
 	if onDisk != "" {
 		testsPerCPU = 3 // with more, the CPUs are overloaded and servers miss their timeouts
-		return
 	}
-
-	isBenchmark := slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, "-test.bench=") || arg == "-test.bench" })
-	needsDisk := isBenchmark || harness.IsLong() || os.Getenv("MURDER_KEEP") != ""
-	if needsDisk || len(cyrus.Missing("unshare")) > 0 {
-		return
-	}
-
-	cmd := exec.Command("unshare", append([]string{"--mount", "sh", "-ec", inMemoryScript, "sh"}, os.Args...)...)
-	log.Fatal(syscall.Exec(cmd.Path, cmd.Args, append(os.Environ(), diskVariable+"="+os.TempDir())))
 }
