@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"murder/cluster/admin"
 	"murder/internal/mailrepo"
@@ -39,9 +38,7 @@ func (s *site) alarms(t *testing.T) (list []string) {
 func (s *site) awaitAlarms(t *testing.T, want ...string) {
 	t.Helper()
 	var last []string
-	began := time.Now()
 	wait.Until(t, patience, fmt.Sprintf("doctor reports %q", want), func() bool {
-		time.Sleep(min(time.Since(began)/5, time.Second)) // or a long wait keeps a CPU busy starting murderctl
 		if got := s.alarms(t); !slices.Equal(got, last) {
 			last = got
 			t.Logf("doctor: %q", got)

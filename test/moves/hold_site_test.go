@@ -18,6 +18,7 @@ import (
 	"murder/test/kit/loopback"
 	"murder/test/kit/mailuser"
 	"murder/test/kit/safety"
+	"murder/test/kit/wait"
 )
 
 // pairSite is a cluster before two Cyrus backends. Its users begin on be1.
@@ -82,24 +83,15 @@ func pairGet[T any](t testing.TB, s *pairSite, e admin.Endpoint[admin.None, T]) 
 	return e.Do(t.Context(), client)
 }
 
-// pairAwait polls until check returns nil. A long wait repeats a costly check less often: one that runs murderctl would take
-// half a CPU from the other tests.
+// pairAwait polls until check returns nil.
 func pairAwait(t testing.TB, what string, check func() error) {
 	t.Helper()
-	began := time.Now()
-
-	for {
-		asked := time.Now()
-		err := check()
-		if err == nil {
-			return
+	wait.NoError(t, time.Duration(harness.Repeat(1, 10))*pairPatience, func() error {
+		if err := check(); err != nil {
+			return fmt.Errorf("waiting until %s: %w", what, err)
 		}
-		waited := time.Since(began)
-		if waited > time.Duration(harness.Repeat(1, 10))*pairPatience {
-			t.Fatalf("waiting until %s: %v", what, err)
-		}
-		time.Sleep(max(50*time.Millisecond, min(20*time.Since(asked), waited/5, time.Second)))
-	}
+		return nil
+	})
 }
 
 // pairLoop runs step until the returned function is called, which waits for it.

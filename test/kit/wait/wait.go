@@ -7,23 +7,27 @@ import (
 	"time"
 )
 
-const interval = 20 * time.Millisecond
+// pause is how long to sleep after an attempt, given when the wait and that attempt began. A long wait repeats a costly attempt
+// less often: one that runs murderctl would take most of a CPU from the other tests.
+func pause(began, tried time.Time) time.Duration {
+	return max(20*time.Millisecond, min(20*time.Since(tried), time.Since(began)/5, time.Second))
+}
 
 // NoError retries until try succeeds. After limit, it fails the test with the last error.
 func NoError(t testing.TB, limit time.Duration, try func() error) {
 	t.Helper()
-	deadline := time.Now().Add(limit)
+	began := time.Now()
 
 	for {
-		late := time.Now().After(deadline) // read first, so that a stalled test gets one more attempt
+		tried := time.Now() // read first, so that a stalled test gets one more attempt
 		err := try()
 		if err == nil {
 			return
 		}
-		if late {
+		if tried.Sub(began) > limit {
 			t.Fatalf("after %s: %v", limit, err)
 		}
-		time.Sleep(interval)
+		time.Sleep(pause(began, tried))
 	}
 }
 
