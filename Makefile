@@ -53,7 +53,9 @@ RELEASE_TESTS = $(call listed,test/releases/tests.txt)
 CYRUS_RELEASE ?= 3.10
 DURABLE_RELEASES ?= 3.10
 PAIR_RELEASES ?= 3.6 3.10
-INSTALL_TESTS = ^Test(Ansible|AnsibleFollows.*|FiveHostsByHand|Join.*|Leave)$$
+ANSIBLE_TESTS = ^TestAnsible(Follows.*|Values)?$$
+BY_HAND_TESTS = ^Test(FiveHostsByHand|Join.*|Leave)$$
+INSTALL_TESTS = $(ANSIBLE_TESTS)|$(BY_HAND_TESTS)
 
 # What the tests with real Cyrus and real clients need from Debian.
 DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bin libsasl2-modules \
@@ -70,7 +72,7 @@ EXIM = bin/exim/usr/share/doc/exim4-daemon-heavy
 FENCE_AGENTS = bin/fence-agents/usr/sbin/fence_dummy
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-pairs test-ad test-migration test-install test-image test-platforms test-alerts test-chaos test-noloss bench bench-paths bench-map fuzz lint lint-ansible vulncheck docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-mixed test-releases test-operations test-outages test-durable test-unattended test-partitions test-pairs test-ad test-migration test-install test-image test-platforms test-alerts test-chaos test-noloss bench bench-paths bench-map fuzz lint lint-ansible vulncheck docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -166,19 +168,8 @@ test-cyrus: missing-deps ## all tests against real Cyrus, MTAs, directories and 
 test-release: ## the core tests on CYRUS_RELEASE (3.10), which is unpacked at its first use; RUN=. for the whole suites; needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 30m -p 1 -run '$(or $(RUN),$(RELEASE_TESTS))' $(RELEASE_SUITES)
 
-# It repeats nothing of check-full, and gives other releases only the tests whose result depends on the release.
-test-releases: ## what check-full leaves out: other releases of Cyrus and Debian, more kept scripts and installations; needs root, test-deps and Docker
-	@failed=; export MURDER_REQUIRE_CYRUS=1; \
-	for release in 3.2 3.12; do $(MAKE) test-release CYRUS_RELEASE=$$release || failed="$$failed $$release"; done; \
-	MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release -skip '^($(UNTAGGED))$$' $(CYRUS) || failed="$$failed mixed"; \
-	$(MAKE) test-durable DURABLE_RELEASES='3.6 3.12' RUN=Kills KILLS=10 || failed="$$failed durable"; \
-	$(MAKE) test-unattended DURABLE_RELEASES=3.12 || failed="$$failed unattended"; \
-	$(MAKE) test-pairs PAIR_RELEASES=3.12 || failed="$$failed pairs"; \
-	$(MAKE) test-outages CYRUS_RELEASE=3.6 || failed="$$failed outages"; \
-	MURDER_RELEASES=1 $(MAKE) test-operations RUN='Scripts|FindsEarly' || failed="$$failed operations"; \
-	$(MAKE) test-install RUN=. SKIP='$(INSTALL_TESTS)' || failed="$$failed trixie"; \
-	MURDER_DEBIAN=bookworm $(MAKE) test-install || failed="$$failed bookworm"; \
-	[ -z "$$failed" ] || { echo "FAILED:$$failed"; exit 1; }
+test-mixed: ## the tests with Release in their names, which choose their own releases of Cyrus; needs root and test-deps
+	MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release -skip '^($(UNTAGGED))$$' $(CYRUS)
 
 test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics cyrus sim' $(SIM_FLAGS) -timeout 0 \
@@ -239,7 +230,7 @@ lint-ansible: ## ansible-lint on deploy/ansible; as root on Debian, it installs 
 	cp -r '$(CURDIR)/deploy/ansible' cluster && cd cluster && ANSIBLE_COLLECTIONS_PATH=$$d LC_ALL=C.UTF-8 ansible-lint --strict
 
 test-install: lint-ansible ## installed as the pages say, on machines with systemd; RUN=. adds two data centres, a power cut and upgrades; needs root and Docker
-	$(TEST_CYRUS) -v -timeout $(if $(RUN),150m,55m) -run '$(or $(RUN),$(INSTALL_TESTS))' -skip '$(SKIP)' ./test/install/
+	$(TEST_CYRUS) -v -timeout 150m -run '$(or $(RUN),$(INSTALL_TESTS))' -skip '$(SKIP)' ./test/install/
 
 test-chaos: ## real processes under faults, their histories checked for linearizability: a fixed set; root for networks and full disks; SOAK=60m: one storm for so long
 	@[ "$$(id -u)" = 0 ] || echo "Not root: no network is cut, and no disk is filled."
@@ -311,6 +302,48 @@ check: ## exactly what CI runs; PARTS='lint test' runs only those
 
 check-full: ## check, and the suites with Cyrus 3.10, containers, packages and faults; skips what has passed; takes PARTS; needs root and Docker
 	@.ci/run --full $(PARTS)
+
+test-releases: ## what check-full leaves out: other releases of Cyrus and Debian, more kept scripts and installations; skips what has passed; takes PARTS; needs root, test-deps and Docker
+	@.ci/run --releases $(PARTS)
+
+# The parts of .ci/run that are named TARGET@PIECE. First those of check-full.
+piece = $(lastword $(subst @, ,$@))
+TEST_INSTALL = $(TEST_CYRUS) -v -timeout 55m
+
+test-durable@prefer test-durable@require:
+	$(MAKE) test-durable RUN=Kills/$(piece)
+test-durable@zone:
+	$(MAKE) test-durable RUN=ZoneLoss
+test-install@ansible: lint-ansible
+	$(TEST_INSTALL) -run '$(ANSIBLE_TESTS)' ./test/install/
+test-install@by-hand:
+	$(TEST_INSTALL) -run '$(BY_HAND_TESTS)' ./test/install/
+
+# Those of test-releases repeat nothing of check-full, and give other releases only the tests whose result depends on the release.
+test-release@3.2 test-release@3.12:
+	$(MAKE) test-release CYRUS_RELEASE=$(piece)
+test-durable@3.6 test-durable@3.12:
+	$(MAKE) test-durable DURABLE_RELEASES=$(piece) RUN=Kills KILLS=10
+test-unattended@3.12:
+	$(MAKE) test-unattended DURABLE_RELEASES=3.12
+test-pairs@3.12:
+	$(MAKE) test-pairs PAIR_RELEASES=3.12
+test-outages@3.6:
+	$(MAKE) test-outages CYRUS_RELEASE=3.6
+test-operations@scripts:
+	MURDER_RELEASES=1 $(MAKE) test-operations RUN=Scripts
+test-operations@early:
+	MURDER_RELEASES=1 $(MAKE) test-operations RUN=FindsEarly
+test-install@empty-site:
+	$(TEST_INSTALL) -run '^TestAnsibleEmptySite$$' ./test/install/
+test-install@data-centres:
+	$(TEST_INSTALL) -run '^TestAnsibleTwoDataCentres$$' ./test/install/
+test-install@rest:
+	$(TEST_INSTALL) -skip '$(INSTALL_TESTS)|^TestAnsible(EmptySite|TwoDataCentres)$$' ./test/install/
+test-install@ansible-12:
+	MURDER_DEBIAN=bookworm $(TEST_INSTALL) -run '^TestAnsible$$' ./test/install/
+test-install@by-hand-12:
+	MURDER_DEBIAN=bookworm $(TEST_INSTALL) -run '$(BY_HAND_TESTS)' ./test/install/
 
 clean: ## remove what was built
 	rm -rf bin dist docs/generated
