@@ -325,7 +325,7 @@ test-release@3.2 test-release@3.12:
 test-durable@3.6 test-durable@3.12:
 	$(MAKE) test-durable DURABLE_RELEASES=$(piece) RUN=Kills KILLS=10
 test-unattended@3.12:
-	$(MAKE) test-unattended DURABLE_RELEASES=3.12
+	MURDER_RELEASES=1 $(MAKE) test-unattended DURABLE_RELEASES=3.12 RUN='(SlowDisk)?'
 test-pairs@3.12:
 	$(MAKE) test-pairs PAIR_RELEASES=3.12
 test-outages@3.6:

@@ -22,8 +22,14 @@ const (
 	leftBehind = "the server in use lacks an acknowledged message"
 )
 
-// unattendedScripts has the scripts that test docs/design/replication.md#failover-without-a-power-switch.
-const unattendedScripts = "testdata/auto"
+// These directories have the scripts that test docs/design/replication.md#failover-without-a-power-switch.
+const (
+	autoOnEachRelease = "testdata/auto/cyrus"     // they depend on how Cyrus locks, fails or rejoins
+	autoOnOneRelease  = "testdata/auto"           // they need real hosts: stopped processes, gossip or TLS
+	autoSimulated     = "testdata/auto/simulated" // they need nothing that the simulation lacks
+)
+
+var unattendedScripts = []string{autoOnEachRelease, autoOnOneRelease, autoSimulated}
 
 // refusals are what doctor says about a dead backend that does not fail over.
 var refusals = map[string]*regexp.Regexp{

@@ -8,12 +8,21 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/test/kit/harness"
 )
 
 // A synchronous pair fails over and rejoins without a fence program or an operator, and loses no acknowledged mail.
 func TestUnattended(t *testing.T) {
 	bin := programs(t)
-	eachScript(t, scriptFiles(t, unattendedScripts), func(t *testing.T, sc script, _ string) {
+	dirs := []string{autoOnEachRelease, autoOnOneRelease}
+	switch {
+	case harness.IsLong():
+		dirs = unattendedScripts
+	case beforeRelease():
+		dirs = []string{autoOnEachRelease}
+	}
+
+	eachScript(t, scriptFiles(t, dirs...), func(t *testing.T, sc script, _ string) {
 		defer reserveHosts(t)()
 		run(bin, sc).report(t)
 	})

@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// TestUnattendedInSimulation plays the cases of TestUnattended.
+// TestUnattendedInSimulation plays the cases of TestUnattended, and those that need no real site.
 func TestUnattendedInSimulation(t *testing.T) {
-	eachScript(t, scriptFiles(t, unattendedScripts), func(t *testing.T, sc script, _ string) { playWith(t, simulate, sc) })
+	eachScript(t, scriptFiles(t, unattendedScripts...), func(t *testing.T, sc script, _ string) { playWith(t, simulate, sc) })
 }
 
 func TestUnattendedPartitions(t *testing.T) { playUnattendedSeeds(t, generatePartitions) }
