@@ -176,7 +176,7 @@ test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new se
 		$(if $(SOAK)$(SEED),-v -run '^TestSeeds$$',-run '$(RUN)') -skip '^TestOutages$$|^TestDurable|^TestUnattended|^TestSimulated|^TestFindsPlanted' ./test/operations/
 
 test-outages: ## each coordinator off, hung and cut off under load, on CYRUS_RELEASE (3.10); needs root and test-deps
-	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 25m -v -run '^TestOutages$$' ./test/operations/
+	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 25m -v -run '^TestOutages$$' -skip '$(SKIP)' ./test/operations/
 
 test-durable: ## synchronous replication loses and duplicates nothing in KILLS (50) kills or with a whole zone, on DURABLE_RELEASES (3.10); needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
@@ -328,8 +328,9 @@ test-unattended@3.12:
 	MURDER_RELEASES=1 $(MAKE) test-unattended DURABLE_RELEASES=3.12 RUN='(SlowDisk)?'
 test-pairs@3.12:
 	$(MAKE) test-pairs PAIR_RELEASES=3.12
+# Behind its agent, Cyrus sees each of these faults as a closed connection.
 test-outages@3.6:
-	$(MAKE) test-outages CYRUS_RELEASE=3.6
+	$(MAKE) test-outages CYRUS_RELEASE=3.6 SKIP='TestOutages/agents/(hung|cut)'
 test-operations@scripts:
 	MURDER_RELEASES=1 $(MAKE) test-operations RUN=Scripts
 test-operations@early:
