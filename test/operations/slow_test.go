@@ -9,6 +9,7 @@ import (
 
 // Both servers of a pair greet after five seconds.
 func TestSlowServers(t *testing.T) {
+	t.Parallel()
 	const backend, replica = "be1.rig.test", "be3.rig.test"
 	succeed := func(s *site, args ...string) {
 		if _, messages, ok := s.operateWithOutput(args...); !ok {
