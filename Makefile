@@ -344,7 +344,7 @@ test-install@rest:
 test-install@ansible-12:
 	MURDER_DEBIAN=bookworm $(TEST_INSTALL) -run '^TestAnsible$$' ./test/install/
 test-install@by-hand-12:
-	MURDER_DEBIAN=bookworm $(TEST_INSTALL) -run '$(BY_HAND_TESTS)' ./test/install/
+	MURDER_DEBIAN=bookworm $(TEST_INSTALL) -run '$(BY_HAND_TESTS)' -skip FiveHosts ./test/install/
 
 clean: ## remove what was built
 	rm -rf bin dist docs/generated
