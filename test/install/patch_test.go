@@ -6,22 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"testing"
 )
 
 // patching is a site whose hosts are rebooted while mail arrives through a load balancer.
 type patching struct {
 	*joinSite
 	mail traffic
-}
-
-func TestPatchByHand(t *testing.T) {
-	s := newJoinSite(t)
-	s.startCluster()
-	backend, replica := s.cyrusHost("be1"), s.cyrusHost("be1r")
-	s.joinBackend(backend, replica)
-	s.joinReplica(backend, replica)
-	s.patchEveryHost(backend, replica)
 }
 
 // patchBlocks has the heading of each block in the upgrade guide that patchEveryHost runs.

@@ -7,17 +7,22 @@ import (
 	"testing"
 )
 
-// TestReplaceLostServer puts a new machine in the place of a backend that has failed over, and then of a replica.
-func TestReplaceLostServer(t *testing.T) {
+// TestPatchAndReplace reboots every host under load. It then puts a new machine in the place of a backend that has failed
+// over, and of a replica.
+func TestPatchAndReplace(t *testing.T) {
 	s := newJoinSite(t)
 	s.step("coordinators and a frontend", s.startCluster)
 	lost, survivor := s.cyrusHost("be1"), s.cyrusHost("be1r")
 	s.step("a protected pair", func() {
 		s.joinBackend(lost, survivor)
 		s.joinReplica(lost, survivor)
-		s.coordinator.until(protected, "murderctl backend replica list")
-		s.coordinator.run("murderctl backend replica auto be1.example.org --off") // the test is the operator
 	})
+	s.step("every host is patched", func() { s.patchEveryHost(lost, survivor) })
+
+	s.frontend.run("murderctl user add u1", password) // unlike jane, this user has no mail yet
+	s.deliver("u1", 1)
+	s.coordinator.until(protected, "murderctl backend replica list")
+	s.coordinator.run("murderctl backend replica auto be1.example.org --off") // the test is the operator
 	s.step("a sync_client that the master has disabled", func() {
 		lost.until("running", "systemctl show --property SubState murder-sync-watch")
 		lost.run("while kill -9 $(pidof sync_client); do sleep 1; done")
@@ -41,7 +46,7 @@ func TestReplaceLostServer(t *testing.T) {
 	s.step("a lost backend", func() {
 		s.host(patience, "docker", "rm", "-f", "-v", lost.name)
 		s.coordinator.until("fail-over done", "murderctl backend fail-over be1.example.org --is-off --yes")
-		s.deliver("jane", 2)
+		s.deliver("u1", 2)
 		s.coordinator.succeeds(invite+" 2>&1 >/dev/null", "gives up any mail that only its disks have")
 		replace()
 	})
@@ -52,6 +57,6 @@ func TestReplaceLostServer(t *testing.T) {
 	s.step("a switchover to the new machine", func() {
 		s.frontend.run("systemctl restart murderd; murderctl wait --timeout 2m")
 		s.coordinator.run("murderctl backend switch-over be1r.example.org --yes") // it must not wait for a transport map
-		s.deliver("jane", 3)
+		s.deliver("u1", 3)
 	})
 }
