@@ -50,6 +50,7 @@ func newAnsibleSite(t *testing.T, inventory string, hosts ...string) *ansibleSit
 	s.control.run("mkdir dist; mv *.deb dist; dpkg -x dist/*.deb unpacked; ln -s unpacked/usr/bin bin")
 	s.control.run("cat >sudo-password", sudoPassword)
 	s.control.run("cat >.ansible.cfg", "[defaults]", "forks = 12", "interpreter_python = /usr/bin/python3",
+		"internal_poll_interval = 0.01", // by default, Ansible looks for results a thousand times a second
 		"become_password_file = ~/sudo-password", "[connection]", "pipelining = true")
 	s.control.run("export LC_ALL=C.UTF-8\n" + strings.ReplaceAll(next(), "five-hosts", inventory))
 	s.control.run(next(), password)
