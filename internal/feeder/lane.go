@@ -204,6 +204,7 @@ func (l *lane) respond(text string) error {
 func (l *lane) close() {
 	if l.parked {
 		_, _ = io.WriteString(l.relay, "EXIT\r\n") // it may be closed already
+		_ = l.respond(accepted)                    // or sync_client logs an IOERROR (sync_support.c, sync_parse_response)
 	}
 	l.relay.Close()
 	l.stop()
