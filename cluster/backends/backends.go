@@ -53,7 +53,8 @@ type Registry struct {
 	local     atomic.Pointer[Settings]
 	admin     atomic.Pointer[AdminSettings]
 
-	census census
+	census  census
+	markers markerLocks
 
 	mu          sync.Mutex
 	authorized  []mbox.Server

@@ -21,7 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":                     39,
-	"cluster/backends":            66,
+	"cluster/backends":            67,
 	"cluster/backup":              19,
 	"cluster/moves/balance":       10,
 	"cluster/members/bootstrap":   8,

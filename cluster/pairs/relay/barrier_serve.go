@@ -205,14 +205,14 @@ func (s *Service) writeOnOneConnection(ctx context.Context, backend mbox.Server,
 		if _, active := Target(s.host.State(), backend); !active {
 			return errInactive
 		}
-		if err := b.write(ctx, c); err != nil {
+		if err := s.writeBarrier(ctx, backend, b, c); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *barriers) write(ctx context.Context, c *cyrusadmin.Client) error {
+func (s *Service) writeBarrier(ctx context.Context, backend mbox.Server, b *barriers, c *cyrusadmin.Client) error {
 	b.mu.Lock()
 	name := b.log.issue(time.Now())
 	b.failure = nil
@@ -220,7 +220,7 @@ func (b *barriers) write(ctx context.Context, c *cyrusadmin.Client) error {
 
 	ctx, cancel := context.WithTimeout(ctx, BarrierLimit)
 	defer cancel()
-	err := c.LogBarrier(ctx, MarkerUser, mbox.Name(name))
+	err := s.admin.WriteMarker(ctx, backend, func() error { return c.LogBarrier(ctx, MarkerUser, mbox.Name(name)) })
 	b.update(func() { b.log.recordResult(err) })
 	return err
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // A marker is a subscription of a user who does not exist. It is no mailbox, so it is in no listing and not in the map. Cyrus logs
-// and replicates each subscription on its own, so callers do not disturb each other.
+// and replicates each subscription on its own, so callers do not disturb each other, if they write in turn.
 //
 // sync_client finishes one log file before it takes the next (sync_client.c, do_daemon_work). When a second marker has arrived
 // that was written after the first had arrived, everything before the first has therefore been processed.
@@ -325,7 +325,7 @@ func (p *Pair) write(ctx context.Context, marker string) error {
 		if !removal {
 			p.removeLater(name)
 		}
-		return c.Subscribe(ctx, relay.MarkerUser, mbox.Name(name), !removal)
+		return p.Admin.WriteMarker(ctx, p.Backend, func() error { return c.Subscribe(ctx, relay.MarkerUser, mbox.Name(name), !removal) })
 	})
 	if err == nil && removal {
 		p.forget(name)

@@ -25,6 +25,7 @@ type guard struct {
 	*Service
 	server    mbox.Server
 	refusedAt atomic.Int64 // Unix seconds of the last refusal of the login
+	found     atomic.Int64 // the last counter that was too low
 
 	turn     chan struct{} // a lock that is held during commands
 	client   *cyrusadmin.Client
@@ -63,6 +64,7 @@ func (g *guard) compare(ctx context.Context, want int64, raise bool) error {
 	case g.err != nil:
 		return g.err
 	case relay.LatestStamp(g.markers...).Counter < want:
+		g.found.Store(relay.LatestStamp(g.markers...).Counter)
 		return backend.ErrRestored
 	case raise:
 		return g.raise(ctx, g.client, g.markers)
@@ -116,14 +118,18 @@ func (g *guard) raise(ctx context.Context, c *cyrusadmin.Client, markers []mbox.
 	v := g.host.State()
 	highest := max(relay.LatestStamp(markers...).Counter, v.RestoreCounter(g.server))
 	next := relay.Stamp{Counter: max(g.host.Now().UnixMilli(), highest+1), Index: v.Index()}
-	err := c.Subscribe(ctx, relay.MarkerUser, next.Marker(), true)
+	err := g.write(ctx, c, next.Marker(), true)
 	for _, old := range markers {
 		if err == nil && (relay.LatestStamp(old).Counter > 0 || old == repairMarker) {
-			err = c.Subscribe(ctx, relay.MarkerUser, old, false)
+			err = g.write(ctx, c, old, false)
 		}
 	}
 	if err == nil {
 		g.raised.Store(next.Counter)
 	}
 	return err
+}
+
+func (g *guard) write(ctx context.Context, c *cyrusadmin.Client, marker mbox.Name, add bool) error {
+	return g.admin.WriteMarker(ctx, g.server, func() error { return c.Subscribe(ctx, relay.MarkerUser, marker, add) })
 }

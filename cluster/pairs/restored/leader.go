@@ -107,7 +107,8 @@ func (g *guard) advance(ctx context.Context) {
 	if errors.Is(err, backend.ErrRestored) {
 		if g.problem.Load() == nil {
 			g.problem.Store(new("its rights and UIDs are being repaired"))
-			g.host.Log.Warn("a backend was restored from a backup; its users wait until it is repaired", "backend", g.server)
+			g.host.Log.Warn("a backend was restored from a backup; its users wait until it is repaired", "backend", g.server,
+				"counter", g.found.Load(), "expected", g.host.State().RestoreCounter(g.server))
 		}
 		if err = g.repairAndRaise(ctx); err != nil {
 			g.problem.Store(new("its repair is waiting: " + err.Error()))
@@ -124,7 +125,7 @@ func (g *guard) repairAndRaise(ctx context.Context) error {
 	var backup relay.Stamp
 	err := g.withMarkers(ctx, func(c *cyrusadmin.Client, markers []mbox.Name) error {
 		backup = relay.LatestStamp(markers...)
-		if err := c.Subscribe(ctx, relay.MarkerUser, repairMarker, true); err != nil {
+		if err := g.write(ctx, c, repairMarker, true); err != nil {
 			return fmt.Errorf("Cyrus cannot write %s.sub; check the owner and free space of its configdirectory: %w", relay.MarkerUser, err)
 		}
 		return nil
