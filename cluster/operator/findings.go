@@ -40,6 +40,7 @@ func (o *Operator) Findings(ctx context.Context) []admin.Finding {
 	}
 	s := o.node.Status(ctx)
 	survey.Wait()
+	f.hasMailBackups = len(s.MailBackups()) > 0
 	f.cluster(s)
 	if s.ClusterID != "" {
 		f.records(o.node.State())
@@ -112,6 +113,8 @@ func nameReporters(f *admin.Finding, nodes []string) {
 type finder struct {
 	list []admin.Finding
 	now  time.Time
+
+	hasMailBackups bool
 }
 
 func (f *finder) problem(kind, subject string, d admin.Diagnosis, format string, args ...any) {

@@ -1,12 +1,14 @@
 package operator
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/test/kit/pairstate"
 )
 
 // D7: a move may last; an alarm comes after a quarter of an hour, and nothing ends it by itself.
@@ -81,5 +83,27 @@ func TestReporterIsNamedOnce(t *testing.T) {
 	got := ofNodes([]admin.NodeStatus{{ID: "c1", Findings: twice}, {ID: "c2", Findings: twice}}, nil)
 	if len(got) != 1 || got[0].Detail != "on c1, c2: fails" {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestBackupComesBeforeForget(t *testing.T) {
+	t.Parallel()
+	const forget = "; if no backup has them, or they are not wanted: murderctl backend forget a"
+	for want, c := range map[string]struct {
+		state   pairstate.Changes
+		missing mbox.Name
+		backups bool
+	}{
+		"b lacks them too: restore them from a backup: murderctl backup mail restore --backend a --to a" + forget: {pairstate.Active, "user.jane", true},
+
+		"restore --backend a --to b" + forget:                   {pairstate.FailedOver, "user.jane", true},
+		"restore user.jane.Sent" + forget:                       {pairstate.Active, "user.jane.Sent", true},
+		"if the mailboxes are gone: murderctl backend forget a": {pairstate.Active, "user.jane", false},
+	} {
+		f := finder{hasMailBackups: c.backups}
+		steps := f.lastResorts(c.state.Apply(t, fsm.Version8).State(), "a", []mbox.Entry{{Name: c.missing}}, "if the mailboxes are gone")
+		if got := admin.Sentence(steps); !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
 }

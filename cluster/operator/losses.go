@@ -46,15 +46,15 @@ func (f *finder) missing(v *fsm.View) {
 		if brake.Engaged(v, server) {
 			effect += ", and it gets no new users"
 		}
-		forget, names := admin.Run(admin.Suggest("backend forget", server)), someNames(namesOf(missing[server]))
+		names := someNames(namesOf(missing[server]))
 		if v.Fenced(server) {
 			f.problem("missing", string(server),
 				admin.Diagnose("not-replicated", string(server)+" lacks some of its mailboxes",
-					admin.Run(admin.Suggest("backend return", server)), forget.When("if its disks are lost")),
+					append([]admin.Step{admin.Run(admin.Suggest("backend return", server))}, f.lastResorts(v, server, missing[server], "if its disks are lost")...)...),
 				"has failed over, and its replica lacked %s (%s): their mail is deferred", admin.Count(len(missing[server]), "mailbox"), names)
 		} else {
-			steps := []admin.Step{admin.Do("mount or restore its data").See("docs/runbooks/conflicts.md#missing-mailboxes"),
-				resync(server), forget.When("if the mailboxes are gone")}
+			steps := []admin.Step{admin.Do("mount or restore its data").See("docs/runbooks/conflicts.md#missing-mailboxes"), resync(server)}
+			steps = append(steps, f.lastResorts(v, server, missing[server], "if the mailboxes are gone")...)
 			if v.Pair(server).State == fsm.PairActive && len(missing[server]) == records {
 				steps = slices.Insert(steps, 0, admin.Run(admin.Suggest("backend fail-over", server)).When("if its replica has them, and you have stopped Cyrus"))
 			}
@@ -63,6 +63,25 @@ func (f *finder) missing(v *fsm.View) {
 		}
 		f.list[len(f.list)-1].Mailboxes = len(missing[server])
 	}
+}
+
+// lastResorts are the steps for mailboxes that no server has. A backup comes first, because forgotten mailboxes bounce their mail.
+func (f *finder) lastResorts(v *fsm.View, server mbox.Server, missing []mbox.Entry, condition string) []admin.Step {
+	forget := admin.Run(admin.Suggest("backend forget", server))
+	first := slices.IndexFunc(missing, func(e mbox.Entry) bool { return !v.InDeletedTree(e.Name) })
+	if !f.hasMailBackups || first < 0 {
+		return []admin.Step{forget.When(condition)}
+	}
+
+	// The restore of a backend skips the accounts that have lost only folders.
+	restore := admin.Suggest("backup mail restore", missing[first].Name)
+	if slices.ContainsFunc(missing, func(e mbox.Entry) bool { return e.Name == fsm.MoveRoot(e.Name) }) {
+		restore = "murderctl backup mail restore --backend " + admin.ShellWord(server) + " --to " + admin.ShellWord(v.Serving(server))
+	}
+	if replica := v.Pair(server).Replica(); replica != "" { // its copy is newer than any backup
+		condition += ", and " + string(replica) + " lacks them too"
+	}
+	return []admin.Step{admin.Do("restore them from a backup").Run(restore).When(condition), forget.When("if no backup has them, or they are not wanted")}
 }
 
 func resync(server mbox.Server) admin.Step { return admin.Run(admin.Suggest("backend resync", server)) }

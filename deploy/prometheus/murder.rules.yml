@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} lacks mailboxes that the map has there, and their mail is deferred"
           runbook: "murderctl doctor"
-          description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are permanently gone, run murderctl backend forget; their mail then bounces. See docs/runbooks/conflicts.md#missing-mailboxes."
+          description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are gone and no backup has them, run murderctl backend forget; their mail then bounces. See docs/runbooks/conflicts.md#missing-mailboxes."
       # A failed round is retried after at most an hour. Only the leader counts, and the leader can change.
       - alert: MurderReconcileFails
         expr: sum by (backend) (increase(murder_reconcile_rounds_total{result="failed"}[2h])) > 0 unless on (backend) time() - max by (backend) (max_over_time(murder_reconcile_last_success_timestamp_seconds[2h])) < 7200

@@ -64,6 +64,11 @@ func (o outageFacts) findings() []admin.Finding {
 				f.Advise(slices.Insert(admin.When("failing that", f.Steps), 0, admin.Do("wait for the automatic failover"))...)
 			}
 		}
+
+		// A reinstalled replica works, but is as empty as its backend.
+		if o.replicaFails(pair) || o.health(pair.Backend).Service("imap").Verdict() == admin.VerdictFailing {
+			f.Advise(append(f.Steps, admin.See("docs/runbooks/restore-mail.md#restore-a-backend").When("if the mail is lost on both servers"))...)
+		}
 	}
 	return list
 }

@@ -70,6 +70,10 @@ func TestOutageOffersFailover(t *testing.T) {
 		if offer != c.offer || !strings.Contains(f.Impact, c.impact) {
 			t.Errorf("%s: got %+v", name, f)
 		}
+		mayBeLost := name == "spool lost" || c.impact == "does not work either"
+		if strings.Contains(f.Next, "restore-mail.md#restore-a-backend") != mayBeLost {
+			t.Errorf("%s: the advice is %q", name, f.Next)
+		}
 	}
 }
 
