@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -241,7 +242,9 @@ func (o overview) replicas() []string {
 			row = fmt.Sprintf("%s to %s: not working, %s", r.Backend, r.Replica, r.BriefLag())
 		}
 		sync := r.DescribeSync()
-		if sync != "" {
+		if sync != "" && unicode.IsUpper(rune(sync[0])) { // a verdict is a sentence
+			row += ". " + sync
+		} else if sync != "" {
 			row += "; " + sync
 		}
 

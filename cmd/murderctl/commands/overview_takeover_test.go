@@ -1,10 +1,12 @@
 package commands
 
 import (
+	"strings"
 	"testing"
 
 	"murder/cluster/pairs/pairjob"
 	"murder/cluster/pairs/pairstatus"
+	"murder/cluster/pairs/supervisor"
 )
 
 func TestStatusStatesTheStepOfAFailover(t *testing.T) {
@@ -18,5 +20,12 @@ func TestStatusStatesTheStepOfAFailover(t *testing.T) {
 		if got := describeTakeover(s); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestVerdictBeginsASentence(t *testing.T) {
+	o := overview{Replicas: []pairstatus.Status{{Backend: "a", Replica: "r", State: pairstatus.StateFenced, Acknowledged: &supervisor.Verdict{Safe: true}}}}
+	if row := o.replicas()[0]; !strings.Contains(row, "r has taken over. At the failover") {
+		t.Errorf("got %q", row)
 	}
 }
