@@ -54,6 +54,7 @@ func TestRestoreAPairOnAnotherBackend(t *testing.T) {
 	wantText(t, s.fails(t, plan...), "backend fail-over")
 	s.be2.Kill()
 	s.wantDeferred(t, "u1")
+	s.AwaitOutput(t, s.at, "doctor", "restore-mail.md#restore-a-backend")
 
 	shown := s.fails(t, plan...)
 	t.Log(shown)
@@ -64,6 +65,7 @@ func TestRestoreAPairOnAnotherBackend(t *testing.T) {
 	wantText(t, s.restore(t, "u6"), "restored 1 account with 2 messages")
 	t.Log(s.ctl(t, typed(t, page, "Restore a backend", "be1", s.be1.Server, "be3", be3.Server)...))
 	wantText(t, s.restore(t, "--backend", s.be1.Server, "--to", be3.Server), "restored 0 messages")
+	wantText(t, s.ctl(t, typed(t, page, "Restore a backend", "@example.org", "u1", `"2026-03-01 01:00"`, "1h")...), "lost@example.org", s.be1.Server)
 
 	wantSame(t, before, picture(t, be3, u1, "team"))
 	wantText(t, calendar(t, be3, "GET", "Default/dentist.ics", ""), "SUMMARY:Dentist")
@@ -110,6 +112,7 @@ func TestRestoreAReinstalledPairTwice(t *testing.T) {
 		reinstall(t, s.be1)
 		s.AwaitOutput(t, s.at, "backup mail restore --backend be1 --to be1", "1 account")
 		s.wantDeferred(t, "u1")
+		s.AwaitOutput(t, s.at, "doctor", "backup mail restore --backend "+s.be1.Server+" --to "+s.be1.Server)
 
 		if round == 0 { // an unfinished account stays out of reach, and out of the backups
 			s.interrupt(t, "--backend", "be1", "--to", "be1")
@@ -118,7 +121,7 @@ func TestRestoreAReinstalledPairTwice(t *testing.T) {
 			s.wantDeferred(t, "u1")
 			wantText(t, s.fails(t, "backup", "mail", "run"), "user.u1")
 			s.ctl(t, "backend", "replica", "sync", s.be1.Server, "prefer")
-			s.restore(t, "--backend", "be1", "--to", "be1")
+			wantText(t, s.restore(t, "--backend", "be1", "--to", "be1"), "postqueue -f")
 		} else {
 			s.restore(t, "u1")
 		}

@@ -11,6 +11,7 @@ import (
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/test/kit/pairstate"
 )
 
 // The host cannot write, so a restore that went further would panic.
@@ -45,5 +46,15 @@ func TestBetterThan(t *testing.T) {
 		if !c.better.betterThan(c.worse) || c.worse.betterThan(c.better) {
 			t.Errorf("the wrong plan is chosen: %s", why)
 		}
+	}
+}
+
+func TestRefusalNamesTheServersRole(t *testing.T) {
+	for want, state := range map[string]pairstate.Changes{
+		"":                                    pairstate.Active,
+		"a is fenced":                         pairstate.FailedOver,
+		"a is a replica: name its backend, b": pairstate.Rejoined,
+	} {
+		pairstate.WantRefusal(t, "a restore to a", checkInService(state.Apply(t, fsm.Version8).State(), "a"), want)
 	}
 }

@@ -208,8 +208,14 @@ func (t *task) backend(v *fsm.View, typed string) (mbox.Server, error) {
 }
 
 func checkInService(v *fsm.View, server mbox.Server) error {
-	if _, switching := v.SwitchoverOf(server); switching || v.Standby(server) {
-		return outcome.Refuse("%s is a replica, is fenced, or is in a switchover: see murderctl backend replica list", server)
+	_, switching := v.SwitchoverOf(server)
+	switch primary := v.Pair(server).Primary(); {
+	case switching:
+		return outcome.Refuse("%s is in a switchover: wait until that has ended; see murderctl status", server)
+	case primary != "":
+		return outcome.Refuse("%s is a replica: name its backend, %s", server, primary)
+	case v.Standby(server):
+		return outcome.Refuse("%s is fenced: name a backend in service; see murderctl backend replica list", server)
 	}
 	return nil
 }

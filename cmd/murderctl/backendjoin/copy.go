@@ -29,8 +29,7 @@ func copied(lag supervisor.Lag) bool { return lag.Complete && lag.Known() }
 
 // needsCopy is false for a host that awaits a restore, which would otherwise wait for a replica that is lost too.
 func (j *Join) needsCopy() bool {
-	awaitsRestore := j.o.MailLost && !j.host.HasMail
-	return j.Site.Replica != "" && !j.Site.Fenced && !awaitsRestore && (j.state.CopyDue || j.state.Copy != copyPosition{} || !j.protected && !copied(j.lag))
+	return j.Site.Replica != "" && !j.Site.Fenced && !j.wiped() && (j.state.CopyDue || j.state.Copy != copyPosition{} || !j.protected && !copied(j.lag))
 }
 
 // AwaitsCopy reports whether this server is a new replica, whose backend has yet to send its mail.

@@ -35,8 +35,7 @@ func (j *Join) planFiles(ctx context.Context) error {
 		j.want.MUPDATE.Password = j.state.Password
 	}
 	// A host that has lost its list of mailboxes has also lost the administrator's entry in the deny list.
-	wiped := j.o.MailLost && !j.host.HasMail
-	j.host.HasAccounts = j.cluster == nil || inService(j.Site, j.conf.Option("mupdate_authname")) && !wiped
+	j.host.HasAccounts = j.cluster == nil || inService(j.Site, j.conf.Option("mupdate_authname")) && !j.wiped()
 	if !j.host.HasAccounts {
 		const unknown = "not-known-yet" // the diff masks it
 		j.want.Proxy.Password, j.want.Admin.Password = unknown, unknown

@@ -253,7 +253,7 @@ func (j *Join) Plan() admin.Plan {
 	plan := admin.Plan{Command: "backend join", Subject: j.want.Name}
 	var text strings.Builder
 	text.WriteString(j.agentPlan.Diff() + j.cyrusPlan.Diff())
-	for _, note := range slices.Concat(j.notes(), j.hostNotes(), j.frontendNotes(), j.restartNotes()) {
+	for _, note := range slices.Concat(j.notes(), j.hostNotes(), j.frontendNotes(), j.restartNotes(), j.restoreNotes()) {
 		fmt.Fprintf(&text, "\nNote: %s", note)
 	}
 

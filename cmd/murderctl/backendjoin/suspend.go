@@ -28,11 +28,15 @@ func (j *Join) suspendFailover(ctx context.Context, limit time.Duration) error {
 	defer cancel()
 
 	_, err := failover.ExpectRestart.Call(ctx, j.o.Agent, failover.Restart{Backend: mbox.Server(j.want.Name), Seconds: int(limit.Seconds())})
-	if err != nil && j.failsOver {
-		return fmt.Errorf("a restart of Cyrus could cause a failover, and the agent cannot suspend that: %w. If murder was upgraded, "+
-			"restart murderd here. Or first run on a coordinator: %s", err, j.switchOverCommand())
+	if err == nil || !j.failsOver {
+		return nil
 	}
-	return nil
+	instead := j.switchOverCommand()
+	if j.wiped() {
+		instead = admin.Suggest("backend replica auto", j.want.Name, "--off")
+	}
+	return fmt.Errorf("a restart of Cyrus could cause a failover, and the agent cannot suspend that: %w. If murder was upgraded, "+
+		"restart murderd here. Or first run on a coordinator: %s", err, instead)
 }
 
 // resuspendFailover only warns, because Cyrus has been stopped already.
@@ -48,7 +52,7 @@ func (j *Join) switchOverCommand() string {
 
 func (j *Join) restartNotes() []string {
 	switch {
-	case !j.failsOver || !j.restarts():
+	case !j.failsOver || !j.restarts() || j.wiped(): // a switchover would lead to an empty replica
 		return nil
 	case j.o.Print:
 		return []string{"A slow restart of Cyrus causes an automatic failover. Before the printed commands, run on a coordinator: " + j.switchOverCommand()}

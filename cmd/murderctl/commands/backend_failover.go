@@ -19,6 +19,8 @@ import (
 	"murder/fsm"
 )
 
+const retryDeferred = "Deferred mail arrives when the MTA retries. To retry now, run on the MTA: postqueue -f (Exim: exim -qf)"
+
 func newBackendReplica(c *ctl) *cobra.Command {
 	return group("replica", "Manage the replicas that backends can fail over to", newReplicaList(c), newReplicaSet(c), newReplicaRemove(c), newReplicaAuto(c), newReplicaSync(c),
 		newReplicaDismiss(c))
@@ -277,7 +279,7 @@ func (c *ctl) runFailoverJob(cmd *cobra.Command, e failover.Change, opts *pairOp
 			return err
 		}
 		if e.Path == failover.FailOver.Path && report.Job.State == "done" && output.Format(c.format).ForPeople() {
-			cmd.PrintErrln("Deferred mail arrives when the MTA retries. To retry now, run on the MTA: postqueue -f (Exim: exim -qf)")
+			cmd.PrintErrln(retryDeferred)
 		}
 		return failoverVerdict(report)
 	}

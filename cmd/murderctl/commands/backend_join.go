@@ -78,7 +78,7 @@ func newBackendJoin(c *ctl) *cobra.Command {
 	check := flags.Bool("check", false, checkUsage)
 	tokenFile := flags.String("token-file", "", "read TOKEN from this `file`, or - for standard input, to keep it out of the process list")
 	flags.BoolVar(&o.Print, "print", false, "register the server, but print the files and commands, with their passwords, instead of applying them")
-	flags.BoolVar(&o.MailLost, "mail-lost", false, "join an empty host under the name of a backend with mailboxes, in order to restore them from a backup")
+	flags.BoolVar(&o.MailLost, "mail-lost", false, "join an empty host under the name of a backend with mailboxes, or of its replica, in order to restore them from a backup")
 	flags.StringVar(&o.SMTPHost, "smtp-host", "", "`host[:port]` of the MTA that sends Sieve's redirects and replies; default: a new replica uses its backend's, others their own sendmail")
 	flags.StringVar(&o.MaxChild, "maxchild", "", "`number` of IMAP processes that Cyrus may run, or auto to raise it to what this host can carry; default: sized at the first join, then kept")
 	flags.StringVar(&o.ImapdConf, "imapd-conf", "/etc/imapd.conf", "`path` of imapd.conf")
@@ -162,7 +162,10 @@ func (c *ctl) joinBackend(cmd *cobra.Command, o backendjoin.Options, yes bool) e
 	if err != nil {
 		return fmt.Errorf("the server has joined, but murderctl backend check failed: %w", err)
 	}
-	if j.AwaitsCopy() {
+	if j.AwaitsRestore() {
+		skipLostMail(&result.Backends[0])
+		defer cmd.PrintErrln("next: " + strings.Join(j.StepsToRestore(), "\n      "))
+	} else if j.AwaitsCopy() {
 		skipReplication(&result.Backends[0])
 		next := fmt.Sprintf("on %s, run murderctl backend join --yes. Until then, this replica lacks its mail", site.Primary)
 		if len(site.Partitions) == 0 { // there is no mail to copy
@@ -205,6 +208,16 @@ func skipReplication(b *checkup.CheckedBackend) {
 	for _, r := range b.Results {
 		if r.Status == backendcheck.Problem {
 			b.Problems++
+		}
+	}
+}
+
+// skipLostMail replaces the problems that only the restore solves. Their advice would send the users to an empty replica.
+func skipLostMail(b *checkup.CheckedBackend) {
+	for i, r := range b.Results {
+		if r.Status == backendcheck.Problem && slices.Contains([]string{"spool", "map", "replication", "replication-copy"}, r.Check) {
+			b.Results[i] = backendcheck.Result{Check: r.Check, Status: backendcheck.Skipped, Detail: "the mail has not been restored yet"}
+			b.Problems--
 		}
 	}
 }

@@ -110,6 +110,9 @@ func (c *ctl) restoreMail(cmd *cobra.Command, req mailrestore.Request, yes bool)
 
 	// The notes of the plan are repeated, because that has long scrolled away, and scripts may keep only this.
 	result := printableLines(append(report.Notes, fmt.Sprintf("restored %s on %s", describeRestored(report.Progress), report.Server)))
+	if report.Accounts > 0 {
+		result = joinLines(result, retryDeferred)
+	}
 	errs := []error{c.show(cmd, report, output.Table{Foot: result})}
 	for _, failure := range report.Failures {
 		errs = append(errs, errors.New("not restored: "+admin.Printable(failure)))
