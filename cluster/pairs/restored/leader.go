@@ -144,7 +144,7 @@ func (g *guard) repairAndRaise(ctx context.Context) error {
 		if !slices.Contains(markers, repairMarker) {
 			return errors.New("it was restored again")
 		}
-		g.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(g.server), Text: "was repaired after a restore from a backup"})
+		g.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(g.server), Text: "had started with old or no data; its rights and UIDs were repaired"})
 		return g.raise(ctx, c, markers)
 	})
 }
