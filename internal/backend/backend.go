@@ -251,6 +251,7 @@ type server struct {
 	address  addresses
 	spool    spoolErrors
 	limited  atomic.Int64 // see SessionRefused
+	crashed  atomic.Int64 // likewise
 	breakers [services]breaker
 	monitors [services]monitor
 	turns    [services]chan struct{} // held by connections that wait for the greeting

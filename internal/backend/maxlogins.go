@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"errors"
 	"regexp"
 	"slices"
 	"strconv"
@@ -37,8 +38,12 @@ func ReachedLimits(err error) (options []string) {
 	return options
 }
 
-// SessionRefused records a user's refusal by PerHostLimit, which a probe at a quieter moment would not see.
+// SessionRefused records a user's refusal that a probe would not see: by PerHostLimit, or by a crash in autocreate.
 func (s *Set) SessionRefused(name mbox.Server, err error) {
+	if errors.Is(err, ErrLeftOpen) {
+		_, srv := s.use(name)
+		srv.crashed.Store(time.Now().Unix())
+	}
 	if slices.Contains(ReachedLimits(err), PerHostLimit) {
 		_, srv := s.use(name)
 		srv.limited.Store(time.Now().Unix())

@@ -15,8 +15,10 @@ type ByeError struct {
 
 func (e *ByeError) Error() string { return "backend said BYE: " + e.Text }
 
-// Is makes the error match backend.ErrGoodbye.
-func (e *ByeError) Is(target error) bool { return target == backend.ErrGoodbye }
+// Is makes the error match backend.ErrGoodbye, and backend.ErrLeftOpen if it reports that assertion.
+func (e *ByeError) Is(target error) bool {
+	return target == backend.ErrGoodbye || target == backend.ErrLeftOpen && strings.Contains(e.Text, "!open_mailboxes_exist()")
+}
 
 const maxByeText = 1000
 

@@ -86,6 +86,8 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 	case errors.Is(err, imapclient.ErrTooManySessions):
 		srv.cfg.Backends.SessionRefused(server, err)
 		err = fmt.Errorf("logging in to %s: %w", server, errMany)
+	case errors.Is(err, backend.ErrLeftOpen): // the backend still serves its own users
+		srv.cfg.Backends.SessionRefused(server, err)
 	case !errors.Is(ctx.Err(), context.Canceled):
 		srv.cfg.Backends.LoginEnded(server, backend.IMAP, err)
 	}
@@ -178,6 +180,7 @@ func (s *session) take(so *backendConn) (*conn, error) {
 		err = s.checkNamespace(so)
 	}
 	if err != nil {
+		s.cfg.Backends.SessionRefused(so.Server, err)
 		s.cfg.Backends.Suspect(so.Server, backend.IMAP)
 		so.Net.Close()
 		return nil, s.markHomeLost(so.Server, err)

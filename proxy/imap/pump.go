@@ -85,6 +85,8 @@ func (c *conn) one(head []byte, x *exchange, selected bool) bool {
 		}
 		if bye, ok := errors.AsType[*imapclient.ByeError](err); ok && bye.Alert { // a denied user, or maintenance
 			c.s.cfg.Backends.Suspect(c.server, backend.IMAP)
+		} else if errors.Is(err, backend.ErrLeftOpen) && c.heard.IsZero() { // later, a refused CREATE causes the same
+			c.s.cfg.Backends.SessionRefused(c.server, err)
 		}
 		c.lost(err, true)
 		return false

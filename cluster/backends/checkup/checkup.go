@@ -382,6 +382,11 @@ func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) 
 	if !report.Down {
 		reply.Results = append(reply.Results, s.testCertificate(ctx, req.Server)...)
 	}
+	if r, recent := autocreateCrash(f, req.Server); recent { // it may have been corrected; otherwise the next such login records it again
+		r.Status, r.Detail = backendcheck.Notice, "since the last check, "+r.Detail
+		reply.Results = append(reply.Results, r)
+		f.Backends.ForgetAutocreateCrash(req.Server)
+	}
 	if req.Basic || !slices.ContainsFunc(report.Results, func(r backendcheck.Result) bool { return r.Check == "proxy-login" && r.Status == backendcheck.OK }) {
 		return reply, nil
 	}

@@ -8,8 +8,9 @@ import (
 	"murder/internal/backendcheck"
 )
 
-// limitFindings reports the backends that have recently refused this frontend's users because they share its address.
-func (s *Service) limitFindings() (list []admin.Finding) {
+// refusalFindings reports the backends that have recently refused this frontend's users: because they share its address, or
+// because their inbox is elsewhere.
+func (s *Service) refusalFindings() (list []admin.Finding) {
 	f := s.cfg.Frontend()
 	if f == nil {
 		return nil
@@ -18,6 +19,9 @@ func (s *Service) limitFindings() (list []admin.Finding) {
 		if time.Since(f.Backends.LimitedAt(server)) < 5*time.Minute {
 			r := backendcheck.LoginLimit(backend.PerHostLimit)
 			r.Detail = backend.PerHostLimit + " has refused users in the last 5 minutes, because they share a frontend's address"
+			list = append(list, finding(server, r))
+		}
+		if r, recent := autocreateCrash(f, server); recent {
 			list = append(list, finding(server, r))
 		}
 	}

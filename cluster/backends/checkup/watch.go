@@ -288,7 +288,7 @@ func (s *Service) forget(server mbox.Server) {
 func (s *Service) findings() []admin.Finding {
 	self, _ := s.host.State().Node(s.host.ID)
 	list, known := loginFindings(markAgentLogins(self, s.cfg.Logins())), s.names()
-	list = append(list, s.limitFindings()...)
+	list = append(list, s.refusalFindings()...)
 	// The logins of a fenced backend are refused on purpose.
 	list = slices.DeleteFunc(list, func(f admin.Finding) bool { return s.host.State().Fenced(mbox.Server(f.Subject)) })
 	s.mu.Lock()

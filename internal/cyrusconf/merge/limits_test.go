@@ -64,6 +64,34 @@ func (s *site) size(t *testing.T, want MaxChild) int {
 	return len(r.Files)
 }
 
+func TestAutocreate(t *testing.T) {
+	for before, want := range map[string]string{
+		"autocreate_quota: 0":                                 "autocreate_quota changes from 0 to -1",
+		"autocreate_quota: 1024":                              "autocreate_quota stays",
+		"autocreate_quota: 0\nautocreate_inbox_folders: Sent": "autocreate_quota stays",
+		"autocreate_quota: 0\nlmtp_createonpost: yes":         "autocreate_quota stays",
+		"autocreate_quota: 0\nimap_autocreate_quota: -1":      "\nautocreate_quota: 0\n",
+	} {
+		s := site{imapd: before + "\n", cyrus: services("imap cmd=imapd listen=143")}
+		s.write(t)
+		s.backUp(t)
+		if text := s.join(t, false); !strings.Contains(text, want) {
+			t.Errorf("want %q in %s", want, text)
+		}
+
+		host := Host{Hostname: "be1"}
+		server, err := s.read()
+		must(t, err)
+		m, err := server.Membership(host)
+		must(t, err)
+		r, err := server.Undo(m, host)
+		must(t, err)
+		if !slices.ContainsFunc(r.Files, func(f fileplan.File) bool { return strings.Contains(string(f.Content), before) }) {
+			t.Errorf("%q is not restored", before)
+		}
+	}
+}
+
 func TestUndoOfASizedService(t *testing.T) {
 	host := Host{Hostname: "be1.example.org", MaxChild: MaxChild{Value: 4000}}
 	for _, before := range []string{services("imap cmd=imapd listen=143 maxchild=100"), services("imaps cmd=\"imapd -s\" listen=993")} {

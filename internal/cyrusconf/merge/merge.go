@@ -88,6 +88,7 @@ func (s *Server) Merge(want cyrusconf.Server, host Host) (*Result, error) {
 	m.mergeSASL()
 	m.mergeOptions()
 	m.liftLoginLimits()
+	m.stopAutocreate()
 	m.noteGrants()
 	m.checkDuplicates()
 	if len(m.result.Conflicts) > 0 {

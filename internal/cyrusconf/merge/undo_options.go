@@ -129,6 +129,8 @@ func (u *undoer) writtenByMerge(o *syntax.Option, old string) bool {
 		return old == "" && o.Value == defaults[o.Key]
 	case strings.Contains(o.Key, "maxlogins_per_"):
 		return old != "" && o.Value == "0"
+	case named(o, autocreateQuota):
+		return old == "0" && o.Value == "-1"
 	case strings.Contains(o.Key, "tls") && u.needsCertificate():
 		return false
 	}
