@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/cluster/pairs/relay"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
@@ -126,7 +127,7 @@ func (m *cyrusModel) start(t *testing.T) *Pair {
 	}
 	h.Register(service.Service{Name: "relay", Calls: []service.Call{service.Method[struct{}, relay.Observation]{Name: "replication-observe"}.Handle(observe)}})
 
-	p := &Pair{Host: h, Backend: "be1", Replica: "be2", repeats: true,
+	p := &Pair{Host: h, Admin: new(backends.Registry).Admin(backends.ReachInService), Backend: "be1", Replica: "be2", repeats: true,
 		clients: map[mbox.Server]*cyrusadmin.Client{"be1": m.dial(t, "be1"), "be2": m.dial(t, "be2")}}
 	t.Cleanup(p.Close)
 	_, err := p.Sync(t.Context())
