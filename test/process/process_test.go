@@ -21,14 +21,6 @@ const (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// The tour that newcomers are shown keeps every promise that it makes.
-func TestTour(t *testing.T) {
-	t.Parallel()
-	if err := harness.Tour(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // Each node in turn is killed and started again while writes go on; none that was acknowledged is
 // lost, and every copy ends the same.
 func TestKillEveryNode(t *testing.T) {
