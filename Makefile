@@ -30,12 +30,18 @@ SIM_FLAGS = -ldflags=-checklinkname=0
 
 # The race detector costs about ten times the CPU time. It skips the packages that start whole clusters, and those tests of
 # fsm that do not have Concurrent in their names.
-RACE = $(shell go list ./... | grep -vE '^murder/(cluster|cmd|fsm|test)(/|$$)') ./test/ci/
-NO_RACE = $(filter-out murder/test/ci,$(shell go list ./cluster/... ./cmd/... ./fsm/... ./test/...))
+RACE = $(call longest_first,$(shell go list ./... | grep -vE '^murder/(cluster|cmd|fsm|test)(/|$$)') murder/test/ci)
+NO_RACE = $(call longest_first,$(filter-out murder/test/ci,$(shell go list ./cluster/... ./cmd/... ./fsm/... ./test/...)))
+
+# These packages start first, so that the others use the CPU time for which they wait.
+LONGEST = $(addprefix murder/,proxy/imap internal/auth/sql test/ci test/process cluster test/moves test/upgrade test/conformance)
+longest_first = $(foreach p,$(LONGEST),$(filter $(p),$(1))) $(filter-out $(LONGEST),$(1))
 
 # listed FILE: a pattern for -run or -skip that matches exactly the tests in the file.
 listed = $(shell sed -n '/^Test/{s|/|$$/^|g;s/.*/^&$$/p;}' $(1) | paste -sd '|' -)
-SLOW_SUITES = ./cluster/ ./test/moves/ ./test/process/ ./test/upgrade/
+NO_RACE_SUITES = ./internal/auth/ ./internal/config/cyrusimport/ ./internal/cyrusconf/merge/ ./internal/mailrepo/ ./lmtp/ ./mupdate/ ./proxy/imap/
+NO_RACE_TESTS = $(call listed,test/ci/norace.txt)
+SLOW_SUITES = ./cluster/ ./cluster/pairs/syncrep/ ./test/moves/ ./test/process/ ./test/upgrade/
 SLOW_TESTS = $(call listed,test/ci/slow.txt)
 UPGRADE_SUITES = ./test/upgrade/
 UPGRADE_TESTS = $(call listed,test/ci/upgrade.txt)
@@ -105,7 +111,8 @@ test: ## the quick tests, which need only Go; with the race detector if there is
 	@if CGO_ENABLED=1 go build -race runtime/race 2>/dev/null; then cgo=1 race=-race; else cgo=0 race=; \
 		echo "Skipping the race detector: it needs a C compiler and a 64-bit system. All tests still run."; fi; \
 	status=0; export MURDER_THIS_TREE_ONLY=1 GORACE="atexit_sleep_ms=0 $$GORACE"; \
-	CGO_ENABLED=$$cgo $(TEST) $$race -timeout 5m -p 4 $(RACE) || status=1; \
+	CGO_ENABLED=$$cgo $(TEST) $$race -timeout 5m -p 4 -skip '$(NO_RACE_TESTS)' $(RACE) || status=1; \
+	$(TEST) -timeout 5m -run '$(NO_RACE_TESTS)' $(NO_RACE_SUITES) || status=1; \
 	CGO_ENABLED=$$cgo $(TEST) $$race -timeout 5m -run Concurrent ./fsm/ || status=1; \
 	$(TEST) -timeout 10m -run '^TestProgramsBuild$$' ./test/upgrade/ || status=1; \
 	$(TEST) -timeout 8m -p 3 -skip '^Test(Programs|Releases)Build$$|$(UPGRADE_TESTS)|$(SLOW_TESTS)' $(NO_RACE) || status=1; \

@@ -21,7 +21,7 @@ func readFile(t *testing.T, file string) string {
 func TestListedTestsExist(t *testing.T) {
 	makefile := readFile(t, "../../Makefile")
 	for list, variable := range map[string]string{"cyrus.txt": "SHORT_SUITES", "slow.txt": "SLOW_SUITES", "upgrade.txt": "UPGRADE_SUITES",
-		"../releases/tests.txt": "RELEASE_SUITES"} {
+		"norace.txt": "NO_RACE_SUITES", "../releases/tests.txt": "RELEASE_SUITES"} {
 		_, suites, _ := strings.Cut(makefile, "\n"+variable+" = ")
 		suites, _, _ = strings.Cut(suites, "\n")
 		var sources strings.Builder
