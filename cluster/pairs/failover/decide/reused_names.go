@@ -50,12 +50,14 @@ func (a Alignment) reuses(v *fsm.View, h lineage.History) map[mbox.Name]reuse {
 }
 
 // proves reports whether the replica's mailbox is none of the earlier ones. It also rules out older leftovers by their age.
+// A reused name's UIDVALIDITY is only one above its tombstone's (Cyrus: mboxlist.c, mboxlist_createmailbox), so recent mail counts too.
 func (r reuse) proves(name mbox.Name, folders map[mbox.Name]cyrusadmin.Folder) bool {
 	f := folders[name]
 	same := func(other mbox.Name) bool {
 		return folders[other].UniqueID == "" || folders[other].UniqueID == f.UniqueID
 	}
-	return f.UniqueID != "" && !slices.ContainsFunc(r.earlier, same) && int64(f.UIDValidity) >= r.createdAt-clockSlack
+	isRecent := max(int64(f.UIDValidity), int64(f.LastAppend())) >= r.createdAt-clockSlack
+	return f.UniqueID != "" && !slices.ContainsFunc(r.earlier, same) && isRecent
 }
 
 // lacksRenamed reports whether one of a name's mailboxes is now on the backend under another name, which the replica lacks.
