@@ -10,7 +10,7 @@ import (
 	"murder/test/kit/harness"
 )
 
-func TestReplicationPassesAPurgedSharedMailbox(t *testing.T) {
+func TestReplicationPassesAPurgedSharedMailboxOnRelease312(t *testing.T) {
 	t.Parallel()
 	cyrus.Require(t)
 	cyrus.Release312.Require(t)

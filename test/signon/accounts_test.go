@@ -152,7 +152,7 @@ func TestVirtualDomains(t *testing.T) {
 		"MariaDB":    func(t *testing.T) string { return authtest.StartMariaDB(t, table...).URL() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := start(t, slices.Concat(example(t, "namespace", nil), exampleOf(t, "## SQL", "users", nil), []string{
+			r := start(t, slices.Concat(example(t, "namespace", nil), []string{
 				`users.admins=["boss","postmaster@a.example"]`, `users.sql.mail.urls=["` + url(t) + `"]`, "users.sql.mail.password_file=" + secretFile(t, authtest.Secret),
 				"users.sql.mail.query=SELECT username, password FROM users WHERE username = '%n' AND domain = '%d'"})...)
 			for _, c := range []struct{ authz, user, password, want string }{
