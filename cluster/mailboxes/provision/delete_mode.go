@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"murder/cluster/admin/names"
+	"murder/cluster/pairs/replication"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
@@ -55,6 +56,8 @@ func (s *Service) delaysDeletion(ctx context.Context, server mbox.Server, partit
 	if len(copies) == 0 {
 		return false, nil
 	}
+
+	s.awaitRename(ctx, c)
 	if err := s.deleteProbe(ctx, c, copies[0].Name); err != nil {
 		s.host.Log.Warn("an empty test mailbox is left for cyr_expire", "mailbox", copies[0].Name, "backend", server, "err", err)
 	}
@@ -63,6 +66,15 @@ func (s *Service) delaysDeletion(ctx context.Context, server mbox.Server, partit
 	defer s.modes.mu.Unlock()
 	s.modes.delayed[server] = time.Now()
 	return true, nil
+}
+
+// awaitRename lets a replica follow a delayed deletion, which is a rename, before the copy is gone. It would otherwise keep the
+// old name: Cyrus before 3.6 logs no deletion of that (mboxlist.c, mboxlist_renamemailbox; sync_support.c, sync_do_mailboxes).
+func (s *Service) awaitRename(ctx context.Context, c *cyrusadmin.Client) {
+	site, server := replication.Site(s.host, s.admin), c.Conn().Server
+	if !c.HasSieveFolders() && site.Peers(server).Replica != "" {
+		site.Flush(ctx, server)
+	}
 }
 
 func (s *Service) deleteProbe(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
