@@ -78,29 +78,31 @@ func TestAdminCommandsWaitForTheReplica(t *testing.T) {
 func TestFailoverDropsUnacknowledgedMailboxes(t *testing.T) {
 	t.Parallel()
 	s := startModeSite(t, 1, "require", "delete_mode: immediate")
-	s.as(t, s.be1, "kim", "CREATE INBOX.old", "CREATE INBOX.Trash")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim.old", "CREATE user.max", "CREATE user.max.Trash")
 	s.awaitReplicated(t)
-	must[string](t)(s.viaFrontend(t, "kim", "DELETE INBOX.Trash", "CREATE INBOX.Trash"))
-	s.file(t, s.be1, "kim", "INBOX.Trash", "trashed")
+
+	// The reused name is another user's: until a marker has passed it, a failover repeats none of its owner's renames.
+	must[string](t)(s.viaFrontend(t, "max", "DELETE INBOX.Trash", "CREATE INBOX.Trash"))
+	s.file(t, s.be1, "max", "INBOX.Trash", "trashed")
 	s.wantProtected(t, "last")
 
 	// These stand for commands whose frontend is still waiting when the backend dies.
 	s.stallReplica(t)
 	s.as(t, s.be1, "kim", "CREATE INBOX.new", "CREATE INBOX.filled", "RENAME INBOX.old INBOX.renamed")
 	s.file(t, s.be1, "kim", "INBOX.filled", "late")
-	s.as(t, s.be1, "cyrus", "CREATE user.lee", "CREATE user.max", "CREATE team")
+	s.as(t, s.be1, "cyrus", "CREATE user.lee", "CREATE user.ann", "CREATE team")
 	s.be1.Kill()
 	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.AwaitEqual(t)
 
 	records := s.ctl(t, "mailbox", "list")
-	for _, gone := range []string{s.be1.Server, "kim.new", "kim.filled", "kim.old", "user.lee", "user.max", "team"} {
+	for _, gone := range []string{s.be1.Server, "kim.new", "kim.filled", "kim.old", "user.lee", "user.ann", "team"} {
 		if strings.Contains(records, gone) {
 			t.Fatalf("the map still has %s:\n%s", gone, records)
 		}
 	}
-	s.wantMail(t, "kim", "INBOX.Trash", "trashed")
+	s.wantMail(t, "max", "INBOX.Trash", "trashed")
 	must[string](t)(s.viaFrontend(t, "kim", "CREATE INBOX.new", "SELECT INBOX.new", "SELECT INBOX.renamed"))
 	s.ctl(t, "mailbox", "create", "lee")
 
