@@ -68,27 +68,50 @@ func (g *watchdog) oldest(now time.Time) (what string, age time.Duration) {
 	return what, age
 }
 
+func (g *watchdog) interval() time.Duration { return g.alarm / 12 }
+
 func (g *watchdog) watch() {
-	tick := time.NewTicker(g.alarm / 12)
+	tick := time.NewTicker(g.interval())
 	defer tick.Stop()
-	for {
+	for last := time.Now(); ; {
 		select {
 		case <-g.done:
 			return
-		case now := <-tick.C:
-			what, age := g.oldest(now)
-			switch {
-			case age > g.limit:
-				g.fail(what, fmt.Errorf("no response from the disk for %s", age.Round(time.Second)))
-				return
-			case age > g.alarm && !g.alarmed:
-				g.alarmed = true
-				g.log.Error("log store is not responding", "cmd", what, "dur", age,
-					"hint", "check this host's load, and run murderctl node check-disk")
-			case age <= g.alarm:
-				g.alarmed = false
-			}
+		case <-tick.C:
 		}
+
+		now := time.Now()
+		g.discountPause(last, now)
+		last = now
+
+		what, age := g.oldest(now)
+		switch {
+		case age > g.limit:
+			g.fail(what, fmt.Errorf("no response from the disk for %s", age.Round(time.Second)))
+			return
+		case age > g.alarm && !g.alarmed:
+			g.alarmed = true
+			g.log.Error("log store is not responding", "cmd", what, "dur", age,
+				"hint", "check this host's load, and run murderctl node check-disk")
+		case age <= g.alarm:
+			g.alarmed = false
+		}
+	}
+}
+
+// discountPause takes a long gap between two checks off the age of pending calls. The process was not running then, as in a
+// paused virtual machine, so the disk may have responded at once. It sent no heartbeats either, so another node could lead.
+func (g *watchdog) discountPause(last, now time.Time) {
+	pause := now.Sub(last) - g.interval()
+	if pause < g.interval() {
+		return
+	}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for id, c := range g.calls {
+		c.begun = c.begun.Add(min(pause, now.Sub(c.begun)))
+		g.calls[id] = c
 	}
 }
 

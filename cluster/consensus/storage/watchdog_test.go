@@ -85,6 +85,25 @@ func TestStoreHangStops(t *testing.T) {
 	}
 }
 
+func TestPauseIsNotBlamedOnTheDisk(t *testing.T) {
+	t.Parallel()
+	const interval = storeAlarm / 12
+	for name, c := range map[string]struct{ begun, check, want time.Duration }{ // since the previous check
+		"no pause":         {begun: -time.Second, check: interval, want: time.Second + interval},
+		"before the pause": {begun: -time.Second, check: time.Minute, want: time.Second + interval},
+		"after the pause":  {begun: time.Minute, check: time.Minute + time.Millisecond, want: 0},
+	} {
+		g, last := newWatchdog(raft.NewInmemStore(), slog.New(slog.DiscardHandler), nil), time.Now()
+		g.calls[1] = call{"writing entries", last.Add(c.begun)}
+
+		now := last.Add(c.check)
+		g.discountPause(last, now)
+		if age := now.Sub(g.calls[1].begun); age != c.want {
+			t.Errorf("%s: the call is %s old, want %s", name, age, c.want)
+		}
+	}
+}
+
 // A missing key or a compacted entry is no failure.
 func TestStoreMisses(t *testing.T) {
 	t.Parallel()
