@@ -129,7 +129,8 @@ type Config struct {
 	// map or the settings say; nil if it listens nowhere.
 	Own func(netip.AddrPort) bool
 	// Verify, if it is set, returns ErrRestored for a server that users must not get, or another error if it cannot tell.
-	Verify func(mbox.Server) error
+	// It calls acknowledged if a coordinator is working on the result.
+	Verify func(server mbox.Server, acknowledged func()) error
 	// Dial opens a connection to host:port; nil means TCP.
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
 	Logger  *slog.Logger          // nil discards

@@ -118,7 +118,7 @@ func (s *Set) dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, e
 	}
 	if svc == HTTP { // there is no greeting to wait for
 		c.judge(nil, true)
-		if err := c.verify(); err != nil {
+		if err := c.verify(ctx); err != nil {
 			c.Close()
 			return nil, err
 		}
@@ -241,6 +241,7 @@ type Conn struct {
 	secure bool
 
 	verified atomic.Bool                 // see verify
+	deadline atomic.Pointer[time.Time]   // see noteDeadline
 	release  atomic.Pointer[func() bool] // see Pooled
 }
 
@@ -308,7 +309,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 		c.srv.monitors[c.svc].hear()
 		c.judge(nil, true)
 		if !c.verified.Load() { // only now, so that a hung server is detected as usual
-			if err := c.verify(); err != nil {
+			if err := c.verify(context.Background()); err != nil {
 				return 0, err
 			}
 		}
@@ -358,10 +359,16 @@ func (c *Conn) Leave(last string) {
 func (c *Conn) NetConn() net.Conn { return c.raw }
 
 // SetDeadline implements net.Conn.
-func (c *Conn) SetDeadline(t time.Time) error { return c.raw.SetDeadline(t) }
+func (c *Conn) SetDeadline(t time.Time) error {
+	c.noteDeadline(t)
+	return c.raw.SetDeadline(t)
+}
 
 // SetReadDeadline implements net.Conn.
-func (c *Conn) SetReadDeadline(t time.Time) error { return c.raw.SetReadDeadline(t) }
+func (c *Conn) SetReadDeadline(t time.Time) error {
+	c.noteDeadline(t)
+	return c.raw.SetReadDeadline(t)
+}
 
 // SetWriteDeadline implements net.Conn.
 func (c *Conn) SetWriteDeadline(t time.Time) error { return c.raw.SetWriteDeadline(t) }

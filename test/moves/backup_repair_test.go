@@ -140,6 +140,26 @@ func TestRestoredBackendIsRepaired(t *testing.T) {
 	must[imapline.Reply](t)(open.OK("CHECK"))
 }
 
+// LMTP is ready at once, but the coordinator needs a new imapd to read the counter.
+func TestSlowRestoredBackendGetsNoMailBeforeItsRepair(t *testing.T) {
+	t.Parallel()
+	s, image := startRepairSite(t, 1)
+	slow := s.lone.Dir() + "/slow"
+	noError(t, os.WriteFile(slow, []byte(`sleep 3; exec "$@"`), 0o644))
+	editServices(t, s.lone, `cmd="(\S*/imapd )`, `cmd="/bin/sh `+slow+` $1`)
+
+	s.lone.Kill()
+	noError(t, s.lone.Mount(image))
+	started := make(chan error, 1)
+	go func() { started <- s.lone.Start() }()
+	s.awaitDelivery(t, "jane", "first")
+	noError(t, <-started)
+
+	if out := s.as(t, s.lone, "jane", "EXAMINE INBOX", "FETCH 1 UID"); !strings.Contains(out, "(UID 1000001)") {
+		t.Errorf(safety.Violation+"the message has a UID from before the repair:\n%s", out)
+	}
+}
+
 // A repair that cannot end must not be repeated, because each would use up a million UIDs.
 func TestRepairWaitsForAWritableCounter(t *testing.T) {
 	t.Parallel()

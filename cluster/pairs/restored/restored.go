@@ -18,11 +18,17 @@ import (
 	"murder/internal/mbox"
 )
 
-var callCheck = service.Method[request, bool]{Name: "restore-check", Access: service.AnyMember, Waiting: true} // any node to a coordinator
+// Any node sends these to a coordinator.
+var (
+	callCheck = service.Method[request, bool]{Name: "restore-check", Access: service.AnyMember, Waiting: true}
+	callPing  = service.Method[service.None, service.None]{Name: "restore-ping", Access: service.AnyMember, Waiting: true}
+)
 
 const (
 	// pushLimit leaves time for the end of a push, within the ten seconds that Cyrus waits for a response (client_timeout).
 	pushLimit = 2 * time.Second
+	// pingAfter is when a check is late enough to ask whether the coordinator hangs, or waits for the backend.
+	pingAfter = 200 * time.Millisecond
 )
 
 var errNoVerdict = errors.New("no coordinator can read the backend's restore counter")
@@ -47,6 +53,7 @@ func (s *Service) Register(h *service.Host, registry *backends.Registry, repair 
 	s.host, s.admin, s.repair, registry.CheckRestored = h, registry.Admin(backends.ReachInService), repair, s.checkLoggedIn
 	h.Register(service.Service{Name: "restored", Lead: s.lead, Findings: s.findings, Calls: []service.Call{
 		callCheck.Handle(s.serve),
+		callPing.Handle(func(context.Context, identity.Member, service.None) (service.None, error) { return nil, nil }),
 	}})
 }
 
@@ -76,29 +83,32 @@ func (s *Service) checkLoggedIn(ctx context.Context, server mbox.Server) error {
 }
 
 // Verify is backend.Config.Verify.
-func (s *Service) Verify(server mbox.Server) error { return s.ask(server, backend.LoginLimit) }
+func (s *Service) Verify(server mbox.Server, acknowledged func()) error {
+	return s.ask(server, backend.LoginLimit, acknowledged)
+}
 
 // AwaitsRepair reports whether a backend is known to have been restored.
 func (s *Service) AwaitsRepair(server mbox.Server) bool {
-	return errors.Is(s.Verify(server), backend.ErrRestored)
+	return errors.Is(s.Verify(server, func() {}), backend.ErrRestored)
 }
 
 // Unverified reports whether a backend's push may come from a backup. At a start, the push precedes the opening of Cyrus's ports
 // (master/master.c, main), so only the reconciliation that follows can tell. The backends know more than an incomplete map.
 func (s *Service) Unverified(server mbox.Server) bool {
-	return !s.host.State().Incomplete() && s.ask(server, pushLimit) != nil
+	return !s.host.State().Incomplete() && s.ask(server, pushLimit, func() {}) != nil
 }
 
 // ask returns the first verdict of any coordinator, so one that hangs costs no time. It does not cancel the other calls, which
 // would end their connections to the backend.
-func (s *Service) ask(server mbox.Server, limit time.Duration) error {
+func (s *Service) ask(server mbox.Server, limit time.Duration, acknowledged func()) error {
 	if !s.isCounted(server) {
 		return nil
 	}
 
 	v := s.host.State()
 	coordinators := service.Nodes(v, func(n fsm.Node) bool { return n.Role == fsm.RoleCoordinator })
-	ask := func(n fsm.Node) error { return s.askNode(n, request{server, v.RestoreCounter(server)}, limit) }
+	req := request{server, v.RestoreCounter(server)}
+	ask := func(n fsm.Node) error { return s.askNode(n, req, limit, acknowledged) }
 	for err := range service.Parallel(coordinators, ask) {
 		if !errors.Is(err, errNoVerdict) {
 			return err
@@ -107,9 +117,16 @@ func (s *Service) ask(server mbox.Server, limit time.Duration) error {
 	return errNoVerdict
 }
 
-func (s *Service) askNode(n fsm.Node, req request, limit time.Duration) error {
+func (s *Service) askNode(n fsm.Node, req request, limit time.Duration, acknowledged func()) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
+
+	ping := time.AfterFunc(pingAfter, func() {
+		if _, err := callPing.Call(ctx, s.host, n, nil); err == nil {
+			acknowledged()
+		}
+	})
+	defer ping.Stop()
 
 	switch restored, err := callCheck.Call(ctx, s.host, n, req); {
 	case err != nil:
