@@ -28,7 +28,7 @@ var learnerCalls = map[string]string{
 	"AnyMember": `backends.callLeavePlan checkup.callCheck clone.claimCall cluster.callDigest cluster.callRecord membership.CallChange
 		enroll.callSite pairstatus.callStatus grants.callClaim migration.callName pki.callGossipKey pki.pinCall pki.callRenew
 		reconcile.callNotify reconcile.callRound service.callRelay service.CallStatus
-		restored.callCheck settings.callFindings switchover.callWait userstatus.callStatus`,
+		restored.callCheck restored.callPing settings.callFindings switchover.callWait userstatus.callStatus`,
 	"Frontends": `delegate.callAnnotations delegate.callCreate delegate.callLookup failover.callWaiting health.callTestSpool nearquota.callList
 		capacity.callRead pairhistory.callRead provision.callRelease relay.callConfirm syncrep.callWitness`,
 	"Relayed": `backends.callDescribe checkup.callAgain events.callList health.CallStatus health.callRecheck
