@@ -34,7 +34,8 @@ RACE = $(call longest_first,$(shell go list ./... | grep -vE '^murder/(cluster|c
 NO_RACE = $(call longest_first,$(filter-out murder/test/ci,$(shell go list ./cluster/... ./cmd/... ./fsm/... ./test/...)))
 
 # These packages start first, so that the others use the CPU time for which they wait.
-LONGEST = $(addprefix murder/,proxy/imap internal/auth/sql test/ci test/process cluster test/moves test/upgrade test/conformance)
+LONGEST = $(addprefix murder/,proxy/imap internal/auth/sql test/ci test/process cluster test/moves test/upgrade test/conformance \
+	test/chaos test/console test/surface)
 longest_first = $(foreach p,$(LONGEST),$(filter $(p),$(1))) $(filter-out $(LONGEST),$(1))
 
 # listed FILE: a pattern for -run or -skip that matches exactly the tests in the file.
