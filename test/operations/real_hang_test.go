@@ -55,7 +55,8 @@ func (m realMachine) interceptOpens() *os.File {
 func (m realMachine) lockUser(user string) (release func()) {
 	var held []*os.File
 	must(filepath.WalkDir(m.Dir()+"/run/lock", func(path string, _ fs.DirEntry, err error) error {
-		if !strings.HasSuffix(path, "*U*"+user+".lock") {
+		// 3.12 names it after the user's inbox, whose dot becomes a directory (mboxname.c, mboxname_hash).
+		if !strings.HasSuffix(path, "*U*"+user+".lock") && !strings.HasSuffix(path, "*U*user/"+user+".lock") {
 			return err
 		}
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
