@@ -26,7 +26,7 @@ func wantSameMap(t *testing.T, sc script, real outcome) {
 
 // predictable leaves out what depends on timing.
 func predictable(sc script, finalMap []string) []string {
-	finalMap = slices.Clone(finalMap)
+	finalMap = slices.DeleteFunc(slices.Clone(finalMap), isUndeletedCopy)
 
 	for i, move := range sc.steps {
 		isMoved := func(line string) bool { return strings.HasSuffix(inboxName.FindString(line), move[1]) }
@@ -44,6 +44,10 @@ func predictable(sc script, finalMap []string) []string {
 	}
 	return finalMap
 }
+
+// isUndeletedCopy reports whether a line of the map is a folder that a failover has set aside, and undeleteMissed has restored under
+// another name. The failover does that only if it has not yet seen the replica catch up with a reused name, which depends on timing.
+func isUndeletedCopy(line string) bool { return strings.Contains(line, undeletedSuffix) }
 
 // snapshotDuringMove reports whether step i is a slow move that may still run at a snapshot of its target. Which folders the
 // snapshot has depends on timing.

@@ -10,6 +10,8 @@ import (
 	"murder/cluster/admin"
 )
 
+const undeletedSuffix = "-restored"
+
 var setAsideAdvice = regexp.MustCompile(`restore it with murderctl mailbox undelete: (.*)`)
 
 // noteSetAside remembers the mailboxes that a failover's plan names.
@@ -38,7 +40,7 @@ func (s *site) undeleteMissed(setAside []string) {
 
 			command := []string{"mailbox", "undelete", name}
 			if renamed || records[name] != (record{}) { // as its refusal advises
-				to := inbox + "." + folder + "-restored"
+				to := inbox + "." + folder + undeletedSuffix
 				if records[to] != (record{}) {
 					to += "-recovered"
 				}
