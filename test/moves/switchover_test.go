@@ -192,6 +192,7 @@ func TestSwitchover(t *testing.T) {
 	noError(t, err)
 	noError(t, direct.Append("INBOX", mailuser.Message("direct", 500)))
 	direct.Close()
+	noError(t, old.Restart()) // the job's first attempt at the check fails
 	stop, err := next.Background("sync_client", "-R", "-L")
 	noError(t, err)
 	defer stop()

@@ -28,9 +28,6 @@ const (
 	holdLimit = 10 * time.Second
 	// syncLimit is how long the replica may take to catch up while users work.
 	syncLimit = 30 * time.Second
-	// reversedLimit is syncLimit right after the swap. All sessions then log in to the new server at once, and replication
-	// cannot start before the relay's own login has had its turn.
-	reversedLimit = 2 * time.Minute
 	// After maxFailures a switchover gives up. Lost workers count too, but cannot end it: that takes maxWorkers.
 	maxFailures = 3
 	maxWorkers  = 100
@@ -209,42 +206,4 @@ func (w *worker) awaitRelays(ctx context.Context) {
 	if err := relay.AwaitStopped(ctx, w.host, w.From); err != nil {
 		w.host.Log.Warn("not every relay has confirmed the switchover", "backend", w.From, "err", err)
 	}
-}
-
-// checkOldServer tests the reversed replication, and has Cyrus merge what has reached only the old server, such as a delivery
-// that bypassed the frontends. It returns the number of merged mailboxes.
-func (w *worker) checkOldServer(ctx context.Context) (merged int, err error) {
-	w.markers = replication.Pair{Host: w.host, Admin: w.admin, Backend: w.To, Replica: w.From}
-	defer w.markers.Close()
-	if err := w.sync(ctx, reversedLimit); err != nil {
-		return 0, fmt.Errorf("replication to %s does not work yet: %w; the servers have swapped roles, so see murderctl doctor", w.From, err)
-	}
-	p, err := w.dial(ctx, w.To, w.From)
-	if err != nil {
-		return 0, fmt.Errorf("the last comparison failed: %w", err)
-	}
-	defer p.close()
-	naming, err := p.backend.Naming(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("the last comparison failed: %w", err)
-	}
-	late, err := w.scan(ctx, w.To, p.aheadOnReplica)
-	left := late
-	if err == nil && len(late) > 0 {
-		if err = p.backend.Touch(ctx, late); err == nil {
-			err = w.sync(ctx, syncLimit)
-		}
-		if err == nil {
-			left, err = p.aheadOnReplica(ctx, late)
-		}
-	}
-	switch {
-	case err != nil:
-		return 0, fmt.Errorf("the last comparison failed: %w", err)
-	case len(left) > 0:
-		return len(late) - len(left), fmt.Errorf("%d mailboxes have changes only on %s, such as %.80s: "+
-			"stop what connects to it directly, then run on %s: %s", len(left), w.From, left[0], w.To, syncMailboxes(naming, left))
-	}
-	// A user may have activated another script between complete and the hold.
-	return len(late), w.relinkScripts(ctx, p.backend, mailboxesAt(w.host.State(), w.To))
 }
