@@ -22,8 +22,9 @@ const (
 	maxWitnesses = 4
 	// verifyWait is how long a call delays connections while no coordinator responds.
 	verifyWait = 2 * time.Second
-	// acknowledgedWait applies once one does. After a restore it must log in again, and Cyrus may be slow (see LoginLimit).
-	acknowledgedWait = 8 * time.Second
+	// acknowledgedWait applies once one does. After a restore it must log in again, and Cyrus may be slow. A connection with an
+	// earlier deadline fails, which is safer than letting it in.
+	acknowledgedWait = LoginLimit
 )
 
 // verification is the last call of Config.Verify for a server.

@@ -89,7 +89,7 @@ func TestHungCoordinatorsDelayConnectionsOnce(t *testing.T) {
 	})
 }
 
-const slowLogin = 5 * time.Second
+const slowLogin = LoginLimit - time.Second
 
 var errUnread = errors.New("no coordinator can read the counter")
 
