@@ -18,13 +18,13 @@ import (
 	"murder/test/kit/loopback"
 )
 
-// bench is one Cyrus backend behind two frontends: f1 is this tree, and f2 the last release without resuming.
+// bench is one Cyrus backend behind two frontends: f1 can resume sessions, and f2 cannot.
 type bench struct {
 	*site
 	inbox *folder
 }
 
-var frontends = []struct{ name, id string }{{"before", "f2"}, {"after", "f1"}}
+var frontends = []struct{ name, id string }{{"plain", "f2"}, {"resuming", "f1"}}
 
 func startBench(b *testing.B) *bench {
 	cyrus.Require(b)
@@ -34,13 +34,8 @@ func startBench(b *testing.B) *bench {
 	o := cyrus.Options{Net: net, Backends: 1, Users: []string{owner}}
 	args, err := cyrus.ClusterArgs(o)
 	check(b, err)
-	before := harness.Release{Commit: "3d11829"}.Programs(b)
-	s := &site{Cluster: harness.Start(b, harness.Options{Net: net, Coordinators: 1, Frontends: 2, Args: args, Bin: before})}
-	after, err := harness.Binaries()
-	check(b, err)
-	check(b, s.Stop("f1"))
-	s.Use("f1", after)
-	check(b, s.Start("f1"))
+	args = append(args, "--set", "f2/imap.resume_for=0s")
+	s := &site{Cluster: harness.Start(b, harness.Options{Net: net, Coordinators: 1, Frontends: 2, Args: args})}
 
 	o.Mupdate = s.Addr("c1", "mupdate")
 	s.rig, err = cyrus.New(o)
@@ -108,7 +103,7 @@ func closeAll(all []*imapline.Conn) {
 	}
 }
 
-// Are the relay and short sessions as fast as before? Compare with benchstat -col /frontend.
+// Does the ability to resume slow down the relay or short sessions? Compare with benchstat -col /frontend.
 func BenchmarkRelay(b *testing.B) {
 	s := startBench(b)
 	for _, f := range frontends {
@@ -151,7 +146,7 @@ func (s *bench) memory(b *testing.B, id string) float64 {
 	return (live + now["go_memstats_stack_inuse_bytes"]) / 1000
 }
 
-// How much more memory does a session in IDLE need than before, with a full snapshot?
+// How much more memory does a session in IDLE need with a full snapshot than without any?
 func BenchmarkIdleMemory(b *testing.B) {
 	s := startBench(b)
 	for b.Loop() {
@@ -163,7 +158,7 @@ func BenchmarkIdleMemory(b *testing.B) {
 			each = append(each, (s.memory(b, f.id)-base)/float64(len(second)))
 			closeAll(append(first, second...))
 		}
-		b.ReportMetric(each[0], "kB-before")
+		b.ReportMetric(each[0], "kB-plain")
 		b.ReportMetric(each[1]-each[0], "kB-more")
 	}
 }
