@@ -37,7 +37,7 @@ func BenchmarkLMTPBaseline(b *testing.B) {
 // to 2000 or more, because the records are saved once a second.
 func BenchmarkLMTPTrace(b *testing.B) {
 	w := start(b)
-	file := w.cluster.Env("F3_CONFIG")
+	file := w.cluster.Env("F2_CONFIG")
 	original, err := os.ReadFile(file)
 	if err != nil {
 		b.Fatal(err)
