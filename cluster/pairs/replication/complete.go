@@ -29,6 +29,7 @@ type completion struct {
 	beforeLargeCopy  func() error
 	quotaRoots       map[mbox.Name]bool // of the mailboxes on either server
 	sweep            *sharedSweep
+	lastRead         time.Time // when the last read of the backend began
 	// The mailboxes that could not be copied: those whose user's inbox is elsewhere, those that the backend cannot open,
 	// and the others.
 	orphans, unreadable, left []mbox.Name
@@ -83,6 +84,8 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s; it may have others with their names or unique IDs: "+
 			"see docs/runbooks/failover.md#if-a-name-was-reused", supervisor.NamesOf(c.left).First)
 	}
+	c.recordCompleted(c.backend, c.lastRead)
+
 	if err := c.copySettings(ctx, !i.hasReaders.Load()); err != nil {
 		return err
 	}
@@ -149,6 +152,7 @@ func copyBatches(behind diff.Differences, names []mbox.Name) (batches [][]mbox.N
 
 // readBoth also looks into the mailboxes that the backend omits, which a comparison skips.
 func (c *completion) readBoth(ctx context.Context, names []mbox.Name) (atBackend, atReplica diff.Positions, err error) {
+	c.lastRead = time.Now()
 	if atBackend, err = c.positions(ctx, c.backend, names); err != nil {
 		return nil, nil, &serverError{c.backend, err}
 	}

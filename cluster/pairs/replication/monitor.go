@@ -83,6 +83,9 @@ type watcher struct {
 	found   comparison
 	lag     supervisor.Lag // only its errors, its route and Restored
 
+	// When the backend last failed to respond, and when the last Complete that left nothing out made its final read there.
+	failed, completed time.Time
+
 	files     fileCheck
 	closure   closure
 	progress  progress

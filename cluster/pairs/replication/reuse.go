@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"time"
 
 	"murder/cluster/consensus/lineage"
 	"murder/fsm"
@@ -17,7 +18,7 @@ import (
 func (w *watcher) beforeLostReuse(ctx context.Context, p Point) Point {
 	w.mu.Lock()
 	since, stuck := w.point.Index, w.point.Diverged
-	uncompared := w.point.Interrupted && !w.found.hasAllNames
+	uncompared := w.point.Interrupted && !w.found.hasAllNames && !w.completed.After(w.failed)
 	w.mu.Unlock()
 	if since == 0 { // only a full comparison sets the first point
 		return p
@@ -45,4 +46,17 @@ func (w *watcher) hasNoNamesakes(ctx context.Context, names []mbox.Name) bool {
 		}
 	}
 	return err == nil
+}
+
+// recordCompleted notes that Complete has left no mailbox out. Its connection has lasted from the first read to the last, so it
+// has seen the effects of any earlier restart. The monitor's own sweep can end many minutes later.
+func (m *Monitor) recordCompleted(backend mbox.Server, lastRead time.Time) {
+	w := m.watchers.Of(backend)
+	if w == nil {
+		return
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.completed = lastRead
 }

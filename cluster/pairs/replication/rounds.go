@@ -124,7 +124,7 @@ func (w *watcher) responded(err error) {
 	case failed && failure.Server == w.backend:
 		w.lag.BackendError, w.point.Interrupted = failure.Err.Error(), true
 		w.spoolBack.Store(true)
-		w.found.hasAllNames = false
+		w.found.hasAllNames, w.failed = false, time.Now()
 	case failed:
 		w.lag.BackendError, w.lag.ReplicaError = "", failure.Err.Error()
 	default:
